@@ -93,7 +93,8 @@ export interface Subscription<Event = AnyEvent> extends AsyncIterableIterator<Ev
 /** A ticket or `<id>@host:port` with an IP address. */
 type Peer = string;
 
-type Found = Iterable<Peer> | AsyncIterable<Peer> | null | undefined;
+/** Entries that are no peers are skipped, and reported to `onError`. */
+type Found = Peer | Iterable<Peer | null | undefined> | AsyncIterable<Peer | null | undefined> | null | undefined;
 
 /**
  * Questions of discovery that your program answers, from a server of its own for instance. `timeout` aborts when
@@ -102,8 +103,8 @@ type Found = Iterable<Peer> | AsyncIterable<Peer> | null | undefined;
 export interface ProviderHandlers {
   /** Where is `question.endpoint_id`? */
   resolve?(question: ProviderRequestEvent, timeout: AbortSignal): Found | Promise<Found>;
-  /** Keep `question.ticket` for whoever asks for `question.endpoint_id`; null: forget it. */
-  publish?(question: ProviderRequestEvent, timeout: AbortSignal): void | Promise<void>;
+  /** Keep `question.ticket` for whoever asks for `question.endpoint_id`; null: forget it. The result is ignored, so throw to fail. */
+  publish?(question: ProviderRequestEvent, timeout: AbortSignal): unknown;
   /** Who is in `question.topic_id`? Let them know `question.ticket` too. Asked now and then while it is joined. */
   rendezvous?(question: ProviderRequestEvent, timeout: AbortSignal): Found | Promise<Found>;
   /** May the stranger `question.endpoint_id` connect? Only `true` within 0.8 s admits it. A bare `Sidecar` also admits on `undefined`, and after 1 s without an answer. */
@@ -111,7 +112,7 @@ export interface ProviderHandlers {
 }
 
 export interface ProvideOptions {
-  /** What a handler threw, or why its answer was refused. */
+  /** What a handler threw, or why entries of its answer were skipped. By default it is a `KukuriWarning`. */
   onError?: (error: unknown, question: ProviderRequestEvent) => void;
 }
 

@@ -1,4 +1,7 @@
 /** Answers the sidecar's discovery questions with functions of this program: see Sidecar.provide. */
+const { SidecarExit } = require("./errors.cjs");
+const { readable, sendPeers } = require("./provider_parts.cjs");
+
 const MAX_ERROR_CHARS = 256; // what provider.respond takes
 const processes = new WeakMap(); // Sidecar → Providers
 
@@ -71,24 +74,33 @@ class Providers {
     const { request_id, kind, timeout_ms } = question;
     const respond = (params) => this.#sidecar.call("provider.respond", { request_id, ...params });
     const timeout = AbortSignal.timeout(Math.max(0, timeout_ms));
+    const deadline = performance.now() + timeout_ms;
     try {
       const found = (await handlers[kind](question, timeout)) ?? [];
-      if (kind === "admission" && typeof found === "boolean") {
-        await respond(found ? {} : { error: "not admitted" });
-      } else if (Symbol.asyncIterator in found) {
-        for await (const peer of found) {
-          if (!(await respond({ items: [peer], done: false })).taken) return; // others were faster
-        }
+      if (kind === "publish") {
         await respond({});
+      } else if (kind === "admission" && typeof found === "boolean") {
+        await respond(found ? {} : { error: "not admitted" });
       } else {
-        await respond({ items: [...found] });
+        const complaint = await sendPeers(kind !== "admission" && typeof found === "string" ? [found] : found, respond, deadline);
+        if (complaint) await report(complaint, question, onError);
       }
     } catch (error) {
       const text = [...`${error?.message ?? error}`].slice(0, MAX_ERROR_CHARS).join("");
-      // This goes first, because silence would admit the peer if `onError` throws.
-      respond({ error: text || "failed" }).catch(() => {}); // the sidecar is gone: its death is told elsewhere
-      onError?.(error, question);
+      // This goes first, because silence would admit the peer if `onError` is slow.
+      respond({ error: readable(text) || "failed" }).catch(() => {}); // the sidecar is gone: its death is told elsewhere
+      await report(error, question, onError);
     }
+  }
+}
+
+async function report(error, question, onError) {
+  const warn = (what, why) => process.emitWarning(`${what} "${question.provider}" has failed at ${question.kind}: ${why}`, "KukuriWarning");
+  try {
+    if (onError) await onError(error, question);
+    else if (!(error instanceof SidecarExit)) warn("provider", error);
+  } catch (again) {
+    warn("onError of the provider", again);
   }
 }
 

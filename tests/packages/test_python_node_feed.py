@@ -82,7 +82,7 @@ def test_restarted_waits_for_a_start_that_succeeds():
     feed.id, feed.tells_restarts = 1, True
     for seq in (1, 2):
         feed.hold_for_restart()
-        feed.push({"type": "log", "seq": seq})
+        feed.push({"type": "log", "subscription": 1, "seq": seq})
         assert feed.take(StopIteration) is None
     feed.release()
     assert [feed.take(StopIteration)["type"] for _ in range(3)] == ["restarted", "log", "log"]
@@ -253,3 +253,82 @@ def test_a_refused_continuation_leaves_the_feed_working(host):
 def test_a_filter_that_matches_nothing_is_logged(host, caplog):
     host.do(host.node.subscribe, types=["topic.mesage"])
     assert any("did you mean 'topic.message'" in line for line in caplog.messages)
+
+
+def join(host, events, topic):
+    """Join a topic, and return the feed's events up to its first."""
+    topic_id = host.call("topic.join", topic=topic, rendezvous={"schemes": []})["topic_id"]
+    read = [host.do(events.get, DEADLINE_S)]
+    while read[-1].get("topic_id") != topic_id:
+        read.append(host.do(events.get, DEADLINE_S))
+    return read
+
+
+def resume(host, event):
+    return host.do(host.node.subscribe, subscription=event["subscription"], after_seq=event["seq"])
+
+
+def test_a_position_from_before_a_crash_skips_nothing_silently(host):
+    events = host.do(host.node.subscribe, types=["topic.state"])
+    first, second = (join(host, events, topic)[-1] for topic in "ab")
+    unread = host.call("topic.join", topic="c")["topic_id"]
+    host.call("ping")  # Its answer follows the event.
+    host.kill()
+
+    events = resume(host, first)
+    lagged, *old, restarted, young = join(host, events, "d")
+    assert (lagged["type"], lagged["subscription"]) == ("lagged", first["subscription"])
+    assert (lagged["seq"], lagged["missed"]) == (first["seq"] + 1, second["seq"] - first["seq"])
+    assert [event["seq"] for event in old] == [second["seq"] + 1 + n for n in range(len(old))]
+    assert (old[-1]["topic_id"], restarted["type"], young["seq"]) == (unread, "restarted", 1)
+    assert young["subscription"] == events.id != first["subscription"]
+
+    for wrong in ({"after_seq": 1000}, {"types": []}):
+        with pytest.raises(RpcError) as refusal:
+            host.do(host.node.subscribe, subscription=first["subscription"], **wrong)
+        assert refusal.value.kind == "invalid_params"
+    assert join(host, events, "e")
+
+    events = resume(host, old[-1])
+    restarted, again, *_ = join(host, events, "f")
+    assert (restarted["type"], again) == ("restarted", young)
+    assert host.call("events.unsubscribe", subscription=first["subscription"])["last_seq"] >= 3
+
+
+def test_a_position_from_before_a_crash_takes_over_no_other_feed(host):
+    ended, other = (host.do(host.node.subscribe, types=["topic.state"]) for _ in range(2))
+    last = join(host, ended, "a")[-1]
+    host.do(ended.close)
+    host.kill()
+    join(host, other, "b")
+    with pytest.raises(RpcError) as refusal:
+        resume(host, last)
+    assert refusal.value.kind == "unknown_subscription"
+    assert join(host, other, "c")
+
+
+def test_the_present_id_of_a_feed_goes_with_the_seq_of_its_last_event(host):
+    events = host.do(host.node.subscribe, types=["topic.state"])
+    last = join(host, events, "a")[-1]
+    host.kill()
+    young = host.call("topic.join", topic="b")["topic_id"]
+    host.call("ping")
+    events = host.do(host.node.subscribe, subscription=events.id, after_seq=last["seq"])
+    read = [(event.get("topic_id"), event.get("seq")) for event in join(host, events, "c")]
+    assert read[read.index((None, None)) + 1] == (young, 1)
+
+
+@pytest.mark.parametrize("shape", [list, iter])
+def test_many_entries_go_in_parts_and_bad_ones_are_skipped_and_reported(host, shape):
+    peer, errors = "ab" * 32, queue.Queue()
+    bad = [None, "", "\ud83c", "endpointab", f"{peer}@localhost:1", f"{'cd' * 32}@127.0.0.1:1"]
+    found = [*bad[:4], *[f"{peer}@127.0.0.1:1"] * 200, *bad[4:], f"{peer}@127.0.0.1:2"]
+    host.do(host.node.provide, "p", resolve=lambda _: shape(found), on_error=lambda e, _: errors.put(e))
+    assert resolve(host, peer) == 2
+    error = errors.get(timeout=DEADLINE_S)
+    assert (error.kind, error.details["skipped"]) == ("invalid_peer", len(bad))
+
+    found[:] = bad
+    with pytest.raises(RpcError) as failure:
+        resolve(host, peer)
+    assert failure.value.details == {"source_errors": {"provider": "refused"}}

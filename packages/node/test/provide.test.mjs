@@ -1,5 +1,6 @@
 /** A host's own directory instead of every public source, with real sidecars. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 
 import { Sidecar } from "../client.mjs";
@@ -84,5 +85,53 @@ test("answers may come bit by bit, and what is thrown is told", async (t) => {
     });
     assert.deepEqual(errors.pop(), ["resolve", expected]);
     await bad.stop();
+  }
+});
+
+const ID = "ab".repeat(32);
+const resolved = async (sidecar) => (await sidecar.call("discovery.resolve", { endpoint_id: ID, until: "all" })).addresses.map(({ address }) => address);
+
+test("many entries go in parts, and bad ones are skipped and reported", async (t) => {
+  const { sidecar } = await start(t);
+  const bad = [null, "", "\ud83c", "endpointab", `${ID}@localhost:1`, `${"cd".repeat(32)}@127.0.0.1:1`];
+  const found = [...bad.slice(0, 4), ...Array(200).fill(`${ID}@127.0.0.1:1`), ...bad.slice(4), `${ID}@127.0.0.1:2`];
+  async function* yielding() {
+    yield* found;
+  }
+  for (const resolve of [() => found, yielding]) {
+    let onError;
+    const reported = new Promise((report) => (onError = report));
+    await sidecar.provide("directory", { resolve }, { onError });
+    assert.deepEqual(await resolved(sidecar), ["127.0.0.1:1", "127.0.0.1:2"]);
+    const { kind, details } = await reported;
+    assert.deepEqual([kind, details.skipped], ["invalid_peer", bad.length]);
+  }
+});
+
+test("the 65th member of a topic is met", async (t) => {
+  const [a, b] = await Promise.all([start(t), start(t)]);
+  await Promise.all([a, b].map(({ sidecar }) => sidecar.call("topic.join", { topic: "crowded" })));
+  const { ticket } = await b.sidecar.call("node.ticket");
+  const met = first(a.events, "topic.neighbor_up");
+  const failed = new Promise((_, onError) => a.sidecar.provide("directory", { rendezvous: () => [...Array(64).fill(a.endpoint_id), ticket] }, { onError }));
+  assert.equal((await Promise.race([met, failed])).endpoint_id, b.endpoint_id);
+});
+
+test("publish may return anything, and resolve a single peer", async (t) => {
+  const { sidecar, events } = await start(t);
+  const handlers = { publish: async () => new Response("stored"), resolve: () => `${ID}@127.0.0.1:1` };
+  const failed = new Promise((_, onError) => sidecar.provide("directory", handlers, { onError }));
+  assert.equal((await Promise.race([first(events, "discovery.published"), failed])).sink, "provider");
+  assert.deepEqual(await resolved(sidecar), ["127.0.0.1:1"]);
+});
+
+test("a failure is a warning if onError is missing or fails too", async (t) => {
+  const { sidecar } = await start(t);
+  const resolve = () => Promise.reject(new Error("closed \ud83c"));
+  for (const [onError, text] of [[undefined, /provider "directory" has failed at resolve: Error: closed/], [() => Promise.reject(new Error("worse")), /onError.*worse/]]) {
+    await sidecar.provide("directory", { resolve }, { onError });
+    const warned = once(process, "warning");
+    await assert.rejects(resolved(sidecar), { details: { source_errors: { provider: "refused" } } });
+    assert.match((await warned)[0].message, text);
   }
 });

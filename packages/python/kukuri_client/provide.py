@@ -5,7 +5,9 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator
 
-from kukuri_client.providers import LOG, Question
+from kukuri_client.errors import RpcError
+from kukuri_client.provider_parts import Parts
+from kukuri_client.providers import LOG, Question, entries_of
 from kukuri_client.session import TIMEOUT_S, Json
 
 
@@ -33,16 +35,38 @@ def _answer(question: Question) -> None:
             timer.start()
         found = question.handler(question.event)
         timer.cancel()
-        if question.finds_peers and isinstance(found, Iterator):
-            if not all(_respond(question, question.part(peer)) for peer in found):
-                return  # Others were faster, or the time is up.
-            found = None
-        _respond(question, question.answer(found))
+        if question.finds_peers:
+            _send_peers(question, found)
+        else:
+            _respond(question, question.answer(found))
     except Exception as error:
         timer.cancel()
         _fail(question, error)
     finally:  # After `sys.exit` in a handler, the timer still refuses the peer.
         question.end()
+
+
+def _send_peers(question: Question, found: object) -> None:
+    parts = Parts(question.event["request_id"], is_yielded=isinstance(found, Iterator))
+    for peer in entries_of(found):
+        if not question.left_s or (parts.add(peer) and not _send_part(question, parts, done=False)):
+            break  # The time is up, or others were faster.
+    else:
+        _send_part(question, parts, done=True)
+    if complaint := parts.complaint():
+        _report(question, complaint)
+
+
+def _send_part(question: Question, parts: Parts, *, done: bool) -> bool:
+    while params := parts.params(done=done):
+        try:
+            is_taken = _respond(question, params)
+        except RpcError as error:
+            parts.on_refused(error)
+        else:
+            parts.on_sent()
+            return is_taken
+    return True
 
 
 def _respond(question: Question, params: Json) -> bool:
@@ -51,6 +75,10 @@ def _respond(question: Question, params: Json) -> bool:
 
 def _fail(question: Question, error: Exception) -> None:
     question.refuse(error)
+    _report(question, error)
+
+
+def _report(question: Question, error: Exception) -> None:
     try:
         if error is not question.process.exit:
             question.on_error(error, question.event)

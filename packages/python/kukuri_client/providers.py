@@ -6,7 +6,7 @@ import logging
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
@@ -66,16 +66,11 @@ class Question:
         """How long the handler may still take."""
         return max(0.0, self._deadline - time.monotonic())
 
-    def answer(self, found: Any) -> Json:
-        """Return the params of ``provider.respond`` for a handler's result."""
+    def answer(self, found: object) -> Json:
+        """Return the params of ``provider.respond`` for the result of a handler that finds no peers."""
         if self.is_admission and found is not True:
             return {"request_id": self._id, "error": "not admitted"}
-        peers = found if self.finds_peers and found is not None else ()
-        return {"request_id": self._id, "items": [peers] if isinstance(peers, str) else list(peers)}
-
-    def part(self, peer: object) -> Json:
-        """Return the params of ``provider.respond`` for a peer that a handler has yielded."""
-        return {"request_id": self._id, "items": [peer], "done": False}
+        return {"request_id": self._id}
 
     def refuse(self, error: BaseException) -> None:
         """Answer with an error, without waiting."""
@@ -219,6 +214,11 @@ class Providers:
         except RuntimeError as error:  # The system may have no thread left, too.
             question.refuse(error)
             release()
+
+
+def entries_of(found: Any) -> Iterable[object]:
+    """Return the entries in a handler's result, which may also be one peer or None."""
+    return () if found is None else [found] if isinstance(found, str) else found
 
 
 def _log(error: Exception, event: ProviderRequestEvent) -> None:

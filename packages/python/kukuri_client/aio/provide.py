@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
 
 import anyio
 
-from kukuri_client.providers import LOG, Question
+from kukuri_client.errors import RpcError
+from kukuri_client.provider_parts import Parts
+from kukuri_client.providers import LOG, Question, entries_of
 from kukuri_client.session import TIMEOUT_S, Json
 
 
@@ -55,20 +57,41 @@ async def _run(question: Question) -> None:
     found = question.handler(question.event)
     if isinstance(found, Awaitable):
         found = await found
-    if question.finds_peers and isinstance(found, (AsyncIterable, Iterator)):
-        peers = found if isinstance(found, AsyncIterable) else _each(found)
+    if question.finds_peers:
+        await _send_peers(question, found)
+    else:
+        await _respond(question, question.answer(found))
+
+
+async def _send_peers(question: Question, found: object) -> None:
+    parts = Parts(question.event["request_id"], is_yielded=isinstance(found, (AsyncIterable, Iterator)))
+    peers = found if isinstance(found, AsyncIterable) else _each(entries_of(found))
+    try:
+        async for peer in peers:
+            if not question.left_s or (parts.add(peer) and not await _send_part(question, parts, done=False)):
+                break  # The time is up, or others were faster.
+        else:
+            await _send_part(question, parts, done=True)
+    finally:
+        if isinstance(peers, AsyncGenerator):
+            await peers.aclose()
+    if complaint := parts.complaint():
+        await _report(question, complaint)
+
+
+async def _send_part(question: Question, parts: Parts, *, done: bool) -> bool:
+    while params := parts.params(done=done):
         try:
-            async for peer in peers:
-                if not await _respond(question, question.part(peer)):
-                    return  # Others were faster.
-        finally:
-            if isinstance(peers, AsyncGenerator):
-                await peers.aclose()
-        found = None
-    await _respond(question, question.answer(found))
+            is_taken = await _respond(question, params)
+        except RpcError as error:
+            parts.on_refused(error)
+        else:
+            parts.on_sent()
+            return is_taken
+    return True
 
 
-async def _each(peers: Iterator[object]) -> AsyncGenerator[object, None]:
+async def _each(peers: Iterable[object]) -> AsyncGenerator[object, None]:
     for peer in peers:
         yield peer
 
@@ -79,6 +102,10 @@ async def _respond(question: Question, params: Json) -> bool:
 
 async def _fail(question: Question, error: Exception) -> None:
     question.refuse(error)
+    await _report(question, error)
+
+
+async def _report(question: Question, error: Exception) -> None:
     if error is question.process.exit:
         return
     try:
