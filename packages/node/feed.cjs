@@ -38,11 +38,6 @@ class Feed {
     if (!Number.isInteger(seq) || seq < 0 || seq > last) throw new RangeError(`after_seq: the last event has seq ${last}`);
   }
 
-  /** What the latest process has said about the filter. */
-  get warnings() {
-    return this.#source?.events.warnings ?? [];
-  }
-
   /** Returns a new iterator of the events and ends the previous iterator. */
   read(params, highWaterMark, marksRestarts = false) {
     // What the previous iterator left unread is kept in case its process dies, or is dead, and cannot replay it.
@@ -91,6 +86,7 @@ class Feed {
     if (!reader.sidecar && this.owns(reader.params.subscription)) this.#catchUp(reader, offset);
     const events = await sidecar.subscribe(params, { highWaterMark: Infinity, passedTo: reader.events });
     const number = offset + events.id;
+    reader.events.warnings = events.warnings;
     reader.unread = [];
     reader.sidecar = sidecar;
     this.#filter = events.filter;

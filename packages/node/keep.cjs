@@ -6,6 +6,7 @@ const { Feed } = require("./feed.cjs");
 const { KeptProviders } = require("./kept_providers.cjs");
 const { copyOf, KeptSettings } = require("./kept_settings.cjs");
 const { CALL_OPTIONS, knownOptions } = require("./options.cjs");
+const { HOLDER } = require("./provider_holders.cjs");
 const runtime = require("./runtime.cjs");
 const { timeoutOf, timerMs } = require("./timeouts.cjs");
 
@@ -68,7 +69,7 @@ class KeptSidecar {
     const given = signal ? AbortSignal.any([signal, late]) : late;
     // Subscribing at an older sidecar takes two requests, and this call's events must not fall between them.
     const ready = unless(given, this.#subscribed).then(() => unless(given, this.#ready.promise));
-    const sender = (sidecar) => (...call) => this.#send(sidecar, ...call, { timeoutMs, signal: given });
+    const sender = (sidecar) => (...call) => this.#send(sidecar, ...call, { timeoutMs, signal: given, [HOLDER]: options[HOLDER] });
     return await this.#settings.call(method, params, (this.#process ? ready : this.#unlessForgotten(method, ready, late)).then(sender));
   }
 
@@ -122,7 +123,7 @@ class KeptSidecar {
       throw error;
     }
     feed.release();
-    for (const text of feed.warnings) process.emitWarning(text, "KukuriWarning");
+    for (const text of events.warnings ?? []) process.emitWarning(text, "KukuriWarning");
     return events;
   }
 

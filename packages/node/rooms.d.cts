@@ -761,8 +761,8 @@ export interface Rooms {
   remembered<Data = any, Value = any, DataIn = any, ValueIn = any>(options?: RememberedOptions<Data, Value, DataIn, ValueIn>): Promise<Room<Data, Value, DataIn, ValueIn>[]>;
   /** The new, unread messages of others in all open rooms, also private ones and those of rooms that are opened later. It ends with the node. */
   notifications<Data = any>(options?: NotificationOptions): AsyncIterableIterator<{ room: Room<Data>; message: RoomMessage<Data> }>;
-  /** Resolves when the sidecar has the subscription. Each call is a feed of its own, which goes on after a restart with `restarted`, whatever the filter. */
-  subscribe<Type extends string = string>(filter?: EventFilter<Type>): Promise<EventFeed<EventOf<Type>>>;
+  /** Resolves when the sidecar has the subscription. Each call is a feed of its own, which goes on after a restart with `restarted`, whatever the filter. `signal` ends it. */
+  subscribe<Type extends string = string>(filter?: EventFilter<Type>, options?: { signal?: AbortSignal }): Promise<EventFeed<EventOf<Type>>>;
   /** Writes the profile into one file. `files` adds the stored files, and `overwrite` replaces an earlier backup. */
   backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; damaged: boolean; kept_as: string | null }>;
   /** Waits for the writes that are on their way, ends the iterators and stops the sidecar. It leaves no room and deletes nothing. */

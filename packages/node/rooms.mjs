@@ -11,7 +11,7 @@ import { Room } from "./room.mjs";
 import { isLikelyMistake, joinParams, localOptions, paramsOf, warnIfPublic } from "./room_options.mjs";
 import { settingsOf } from "./settings.mjs";
 import { explainJoin } from "./state.mjs";
-import { warn } from "./warnings.mjs";
+import { checkOptions, warn } from "./warnings.mjs";
 
 const TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch", "blob.*"];
 const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
@@ -130,9 +130,12 @@ export class Rooms {
     return loop.iterator();
   }
 
-  async subscribe(filter = {}) {
+  async subscribe(filter = {}, options = {}) {
+    checkOptions("subscribe", options, ["signal"]);
     this.#requireOpen();
-    return await this.#host.subscribe(filter);
+    options?.signal?.throwIfAborted();
+    const feed = this.#host.subscribe(filter);
+    return await (options?.signal ? endedBy(options.signal, feed) : feed);
   }
 
   async setOffline(offline) {
@@ -560,4 +563,24 @@ export class Rooms {
     for (const { inside } of this.#joined.values()) inside.end(error);
     this.#joined.clear();
   }
+}
+
+/** Gives the feed of `begun`, which `signal` ends. If the signal comes first, it rejects at once. */
+function endedBy(signal, begun) {
+  return new Promise((resolve, reject) => {
+    const abort = () => {
+      reject(signal.reason);
+      begun.then((events) => events.return()).catch(() => {}); // A process that is gone has no feeds.
+    };
+    const forget = () => signal.removeEventListener("abort", abort);
+    signal.addEventListener("abort", abort);
+    begun.then(
+      (events) => {
+        const end = events.return.bind(events);
+        events.return = () => (forget(), end());
+        resolve(events);
+      },
+      (error) => (forget(), reject(error)),
+    );
+  });
 }

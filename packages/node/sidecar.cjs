@@ -4,6 +4,7 @@ const { KeptSidecar } = require("./keep.cjs");
 const { LineSplitter } = require("./lines.cjs");
 const { CALL_OPTIONS, KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
 const { provide } = require("./provide.cjs");
+const { HOLDER, ProviderHolders } = require("./provider_holders.cjs");
 const runtime = require("./runtime.cjs");
 const { Subscription } = require("./subscription.cjs");
 const { timeoutOf, timerMs } = require("./timeouts.cjs");
@@ -20,6 +21,7 @@ class Sidecar {
   #subscriptions = new Map();
   #filters = new Map(); // subscription number → the params that created the subscription
   #continuing = new Set(); // holds the unanswered requests that continue a subscription
+  #holders = new ProviderHolders();
   #lastId = 0;
   #stderr = "";
   #unsent = []; // the lines that wait until stdin drains
@@ -82,9 +84,10 @@ class Sidecar {
   /** Call a method. Rejects with RpcError, SidecarExit, a TimeoutError, or the signal's reason. */
   async call(method, params = {}, options = {}) {
     const { timeoutMs = timeoutOf(method), signal } = knownOptions("call", options, CALL_OPTIONS);
-    if (method === "initialize" && this.#initialize) {
-      return await this.#initialize(this, params, (...call) => this.#request(...call, timeoutMs, signal));
-    }
+    const send = (...call) => this.#request(...call, timeoutMs, signal);
+    if (method === "initialize" && this.#initialize) return await this.#initialize(this, params, send);
+    if (method === "provider.register") return await this.#holders.register(options[HOLDER], params, send);
+    if (method === "provider.unregister") return await this.#holders.unregister(options[HOLDER], params, send);
     return await this.#request(method, params, timeoutMs, signal);
   }
 

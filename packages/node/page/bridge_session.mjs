@@ -1,6 +1,7 @@
 /** Answers the commands of one load of a page, and afterwards frees what that has left open in the sidecar. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 
+import { HOLDER } from "../provider_holders.cjs";
 import { failure } from "./permissions.mjs";
 
 const EVENTS_AHEAD = 64; // few, because each may be a large message
@@ -108,7 +109,7 @@ export class Session {
     if (typeof params.cursor_prefix === "string") params.cursor_prefix = this.#prefix + params.cursor_prefix;
     // The cursors of others count as unknown. The call is still made, as rooms tell an older sidecar by it.
     if (method === "topic.unfollow" && !this.#held.delete(`cursor ${params.cursor}`)) params.cursor = 2 ** 31 - 1;
-    const result = await this.#node.call(method, params, options);
+    const result = await this.#node.call(method, params, { ...options, [HOLDER]: this });
     const { topic_id, owner, name } = params;
     const cursor = (method === "topic.follow" ? result : result.follow)?.cursor;
     if (cursor) this.#held.set(`cursor ${cursor}`, ["topic.unfollow", { cursor }]);
@@ -123,13 +124,13 @@ export class Session {
 
   /** A call fails if its topic or its process is gone, and then nothing is left to free. */
   #free() {
-    const calls = Array.from(this.#held.values(), (call) => this.#sidecar.call(...call));
+    const calls = Array.from(this.#held.values(), (call) => this.#sidecar.call(...call, { [HOLDER]: this }));
     this.#held.clear();
     return Promise.allSettled(calls);
   }
 
-  /** @param {{ name?: string, filter?: Record<string, unknown> }} args */
-  async #subscribe({ name, filter }) {
+  /** @param {{ name?: string, filter?: Record<string, unknown>, withWarnings?: boolean }} args */
+  async #subscribe({ name, filter, withWarnings }) {
     const isNamed = name !== undefined;
     for (const [feed, one] of this.#feeds) if (isNamed && one.name === name) await this.#unsubscribe(feed);
     this.#requireOpen();
@@ -151,7 +152,7 @@ export class Session {
       throw error;
     }
     if (!isNamed) feed.run = this.#sidecar.run();
-    return number;
+    return withWarnings ? { feed: number, warnings: events.warnings ?? [] } : number;
   }
 
   /** Pages pull their events, so that a slow one costs the host a bounded queue. @param {number} number */

@@ -2,7 +2,7 @@
 import { tidyName } from "../names.mjs";
 import { eventFilter, Rooms } from "../rooms.mjs";
 import { checkOptions } from "../warnings.mjs";
-import { pageFeeds } from "./feeds.mjs";
+import { beginFeed, pageFeeds } from "./feeds.mjs";
 
 /** The call failed. Switch on `kind`; `message` is for humans. */
 export class KukuriError extends Error {
@@ -80,7 +80,7 @@ export function pageClient(link) {
     checkOptions("subscribe", options, ["name", "after"]);
     const { name = "main", after } = options;
     const position = after && { run: after.run, seq: after.seq };
-    return read(await ask("subscribe", { name, filter, after: position }));
+    return read(await beginFeed(ask, { name, filter, after: position }));
   }
 
   /** @param {number} feed */

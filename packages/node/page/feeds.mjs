@@ -1,7 +1,20 @@
 /** The feeds of `node.subscribe` in a page. The host marks restarts, and ends the feeds with the page's load. */
+import { warn } from "../warnings.mjs";
 
 /** @type {IteratorReturnResult<undefined>} */
 const DONE = Object.freeze({ value: undefined, done: true });
+
+/**
+ * Begins a feed and shows the sidecar's warnings about its filter. An older host answers with the number alone.
+ * @param {(command: string, args: object) => Promise<any>} ask
+ * @param {object} args
+ * @returns {Promise<number>}
+ */
+export async function beginFeed(ask, args) {
+  const answer = await ask("subscribe", { ...args, withWarnings: true });
+  for (const text of answer?.warnings ?? []) warn(text);
+  return answer?.feed ?? answer;
+}
 
 /**
  * @param {(command: string, args: object) => Promise<any>} ask
@@ -49,7 +62,7 @@ export function pageFeeds(ask, closedError) {
     /** @param {unknown} filter */
     async subscribe(filter) {
       if (typeof filter !== "object" || !filter || Array.isArray(filter)) throw new TypeError('subscribe takes a filter such as { types: ["topic.*"] }');
-      const events = iterate(await ask("subscribe", { filter })); // Without a name, it is a feed of its own.
+      const events = iterate(await beginFeed(ask, { filter })); // Without a name, it is a feed of its own.
       if (!isClosed) return events;
       await events.return();
       throw closedError();

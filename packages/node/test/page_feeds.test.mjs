@@ -1,10 +1,12 @@
 /** `node.subscribe` in pages of the bridge, with a real sidecar. */
 import assert from "node:assert/strict";
+import { getEventListeners } from "node:events";
 import { after, afterEach, test } from "node:test";
 
 import { serve } from "../bridge.mjs";
 import { Kukuri } from "../client.mjs";
 import { connect } from "../page.mjs";
+import { pageClient } from "../page/client.mjs";
 import { portLink } from "../page/port.mjs";
 import { config } from "../testing/nodes.mjs";
 import { holds, until } from "../testing/ports.mjs";
@@ -75,6 +77,61 @@ test("a feed ends with return, with break and with its node", LIMIT, async () =>
   assert.deepEqual(await Promise.all(pending), [DONE, DONE, DONE]);
   assert.equal(await used(), 1);
   await assert.rejects(node.subscribe(), { kind: "closed" });
+});
+
+for (const where of ["Node", "a page"]) {
+  test(`a signal ends a feed in ${where}`, LIMIT, async () => {
+    const node = where === "Node" ? host : await connect(served());
+    const before = await used();
+    const stop = new AbortController();
+    const options = { signal: stop.signal };
+    await (await node.subscribe(STATES, options)).return();
+    assert.equal(getEventListeners(stop.signal, "abort").length, 0);
+    const waiting = (await node.subscribe({ types: ["blob.progress"] }, options)).next();
+    const late = node.subscribe(STATES, options);
+    stop.abort();
+    await assert.rejects(late, { name: "AbortError" });
+    await assert.rejects(node.subscribe(STATES, options), { name: "AbortError" });
+    assert.deepEqual(await waiting, DONE);
+    await holds(host, 0, before);
+  });
+}
+
+test("a page is warned of a type that matches no event", LIMIT, async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const link = portLink(served());
+  const client = pageClient(() => link);
+  const filter = { types: ["topic.mesage"] };
+  await (await client.open()).subscribe(filter);
+  await client.subscribe(filter);
+  assert.deepEqual(warn.mock.calls.map(({ arguments: [text] }) => /did you mean 'topic.message'/.test(text)), [true, true]);
+  assert.equal(typeof (await link.invoke("subscribe", { filter })), "number", "as an older page expects");
+});
+
+test("a provider stays while a window or the host holds its name", LIMIT, async () => {
+  const endpoint_id = "ab".repeat(32);
+  const name = "directory";
+  const window = async () => {
+    const { port1, port2 } = new MessageChannel();
+    const { close } = serve(host, port1, { permissions: ["default", "provide"] });
+    ports.push(port2);
+    const { call } = await connect(port2);
+    await call("provider.register", { name, kinds: ["rendezvous"] });
+    return { close, call };
+  };
+  const provider = await host.provide(name, { resolve: () => [`${endpoint_id}@127.0.0.1:1`] });
+  const [first, second] = [await window(), await window()];
+  await second.close();
+  assert.equal(await used("providers"), 1);
+  assert.deepEqual(await first.call("provider.unregister", { name }), { was_registered: true });
+  assert.equal((await host.call("discovery.resolve", { endpoint_id, sources: ["provider"] })).addresses.length, 1);
+
+  const third = await window();
+  await assert.rejects(first.call("provider.register", { name, kinds: [] }), { kind: "invalid_params" });
+  await provider.stop();
+  assert.equal(await used("providers"), 1);
+  await third.close();
+  assert.equal(await used("providers"), 0);
 });
 
 test("a reload on the same port leaves no feed, and gets no replay", LIMIT, async () => {
