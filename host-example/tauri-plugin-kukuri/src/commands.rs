@@ -60,7 +60,8 @@ pub(crate) async fn call<R: Runtime>(
         require(&scope, needed)?;
     }
     let cancelled = webview.state::<Cancelled>();
-    let ask = cancelled.guard(webview.label(), id, kukuri.call_within(limit, &method, &params));
+    let page = webview.label();
+    let ask = cancelled.guard(page, id, kukuri.call_for(Some(page), limit, &method, &params));
     if !method.starts_with("blob.") && method != "profile.backup" {
         return ask.await;
     }
@@ -153,6 +154,7 @@ fn needed_methods<'a>(method: &'a str, params: &Value) -> Vec<&'a str> {
 
 /// Begin a feed, or take over the one that an earlier load of the page had by this name; returns its id.
 /// Without a name it is a feed of `node.subscribe`, which ends with this load.
+/// With `with_warnings`, which released pages do not pass, the result is `{ feed, warnings }`.
 #[command]
 pub(crate) async fn subscribe<R: Runtime>(
     kukuri: Managed<'_, Kukuri>,
@@ -160,11 +162,18 @@ pub(crate) async fn subscribe<R: Runtime>(
     name: Option<String>,
     filter: Value,
     after: Option<Position>,
-) -> Result<u64> {
-    let Some(name) = name else {
-        return webview.state::<Loads>().subscribe(&kukuri, webview.label(), filter).await;
+    with_warnings: Option<bool>,
+) -> Result<Value> {
+    let page = webview.label();
+    let id = match name {
+        Some(name) => kukuri.subscribe(Reader { page: page.into(), name }, filter, after).await.id,
+        None => webview.state::<Loads>().subscribe(&kukuri, page, filter).await?,
     };
-    Ok(kukuri.subscribe(Reader { page: webview.label().into(), name }, filter, after).await.id)
+    if with_warnings != Some(true) {
+        return Ok(json!(id));
+    }
+    let warnings = kukuri.feed(page, id).map(|feed| feed.warnings.lock().unwrap().clone());
+    Ok(json!({ "feed": id, "warnings": warnings.unwrap_or_default() }))
 }
 
 /// The next events; none at the end. Pages pull, so that a slow one costs this process a bounded queue.

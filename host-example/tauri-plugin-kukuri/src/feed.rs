@@ -75,6 +75,8 @@ static LAST_ID: AtomicU64 = AtomicU64::new(0);
 /// The queue of one subscription.
 pub struct Feed {
     pub(crate) id: u64,
+    /// What the sidecar has said about the filter.
+    pub(crate) warnings: Mutex<Vec<String>>,
     queue: Mutex<Queue>,
     news: Notify,
 }
@@ -101,7 +103,7 @@ struct Queue {
 impl Feed {
     pub(crate) fn new() -> Arc<Self> {
         let id = LAST_ID.fetch_add(1, Ordering::Relaxed) + 1;
-        Arc::new(Self { id, queue: Mutex::default(), news: Notify::new() })
+        Arc::new(Self { id, warnings: Mutex::default(), queue: Mutex::default(), news: Notify::new() })
     }
 
     pub(crate) fn with_restarts() -> Arc<Self> {

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout};
 use crate::error::{Error, Result};
 use crate::feed::{Feed, Position};
 use crate::process::Process;
+use crate::providers::{self, Providers};
 use crate::settings::{Change, Settings};
 use crate::storage_key::StorageKey;
 
@@ -58,6 +59,7 @@ pub struct Kukuri(Arc<Keeper>);
 struct Keeper {
     initialize: Value,
     settings: Settings,
+    providers: Providers,
     state: watch::Sender<State>,
     process: watch::Sender<Option<Arc<Process>>>, // the one that takes calls
     /// The process that feeds follow, also while it initializes. Held while subscriptions change, so that a
@@ -85,6 +87,8 @@ struct Subscribed {
 #[derive(Deserialize)]
 struct SubscribeResult {
     subscription: u64,
+    #[serde(default)] // An older sidecar has none.
+    warnings: Vec<String>,
 }
 
 impl Kukuri {
@@ -93,6 +97,7 @@ impl Kukuri {
         Self(Arc::new(Keeper {
             initialize,
             settings: Settings::new(config),
+            providers: Providers::default(),
             state: watch::Sender::new(State::Starting),
             process: watch::Sender::new(None),
             followed: tokio::sync::Mutex::default(),
@@ -114,7 +119,24 @@ impl Kukuri {
         method: &str,
         params: impl Serialize,
     ) -> Result<Box<RawValue>> {
+        self.call_for(None, limit, method, params).await
+    }
+
+    /// `page` is the label of the webview that calls, if any does.
+    pub(crate) async fn call_for(
+        &self,
+        page: Option<&str>,
+        limit: Duration,
+        method: &str,
+        params: impl Serialize,
+    ) -> Result<Box<RawValue>> {
         let call = async {
+            if providers::METHODS.contains(&method) {
+                let params = serde_json::to_value(&params)
+                    .map_err(|error| Error::new("invalid_params", error.to_string()))?;
+                let process = self.process().await?;
+                return self.0.providers.call(&process, page, method, params).await;
+            }
             let Some(change) = Change::of(method, &params) else {
                 return self.process().await?.call(method, params, None).await;
             };
@@ -224,6 +246,14 @@ impl Kukuri {
             {
                 process.unsubscribe(subscription).await;
             }
+        }
+    }
+
+    /// Let go of the providers that the closed window `page` has registered.
+    pub(crate) async fn release_providers(&self, page: &str) {
+        let process = self.0.process.borrow().clone();
+        if let Some(process) = process {
+            self.0.providers.release(&process, page).await;
         }
     }
 
@@ -382,7 +412,8 @@ impl Subscribed {
         }
         let (feed, at) = (self.feed.clone(), self.at.clone());
         let begin = move |process: &Process, result: &RawValue| {
-            if let Ok(SubscribeResult { subscription }) = serde_json::from_str(result.get()) {
+            if let Ok(SubscribeResult { subscription, warnings }) = serde_json::from_str(result.get()) {
+                *feed.warnings.lock().unwrap() = warnings;
                 process.follow(subscription, feed, has_flow_control);
                 *at.lock().unwrap() = Some((process.run, subscription));
             }

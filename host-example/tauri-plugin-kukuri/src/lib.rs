@@ -17,6 +17,7 @@ mod keep;
 mod loads;
 mod paths;
 mod process;
+mod providers;
 mod restore;
 mod scope;
 mod settings;
@@ -132,7 +133,8 @@ fn build<R: Runtime>(
                 end_load(app, label);
                 let (kukuri, page) = (app.kukuri().clone(), label.clone());
                 tauri::async_runtime::spawn(async move {
-                    kukuri.unsubscribe(|reader, _| reader.page == page).await
+                    kukuri.unsubscribe(|reader, _| reader.page == page).await;
+                    kukuri.release_providers(&page).await;
                 });
             }
             _ => {}

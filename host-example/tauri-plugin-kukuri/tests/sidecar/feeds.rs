@@ -64,3 +64,13 @@ fn a_restart_is_told_once_between_the_events_of_the_two_processes() {
     assert_eq!(all(&second), [old.clone(), json!("restarted"), young.clone()]);
     assert_eq!(all(&named), [old, young.clone()]);
 }
+
+#[test]
+fn a_page_that_asks_gets_the_warnings_about_its_filter() {
+    let page = open();
+    let filter = json!({ "types": ["topic.mesage"] });
+    let answer = page.ask("subscribe", json!({ "filter": filter, "withWarnings": true })).unwrap();
+    assert!(answer["feed"].is_u64());
+    assert!(answer["warnings"][0].as_str().unwrap().contains("did you mean 'topic.message'"));
+    assert!(subscribe(&page, filter).unwrap().is_u64());
+}
