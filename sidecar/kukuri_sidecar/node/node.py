@@ -95,6 +95,7 @@ class Node:
         self.peers = peers = add(PeerPool(context, transport, state.book, providers))
         self.local = local = add(LocalEndpoint(context, endpoint, dht, self.home))
         peers.absences.home_relay = lambda: self.home.url
+        transport.relays.may_call = peers.foreign_relays.may_call
         transport.relays.may_reach = peers.may_reach_relay
         if state.is_server:
             peers.book.may_dial = lambda ip, place: server_may_dial(

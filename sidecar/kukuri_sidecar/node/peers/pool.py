@@ -163,7 +163,6 @@ class PeerPool(Service):
         transport.endpoint.on_announced = self._punches.announced
         self.on_punching = self._punches.on_punching
         transport.accept = self.accepted
-        transport.relays.may_call = self.foreign_relays.may_call
         transport.connection_moved.connect(self.moved)
         transport.nudged.connect(self.absences.nudges.received)
         transport.nudged.connect(self.narrow_paths.received)
