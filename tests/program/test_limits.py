@@ -28,7 +28,7 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
-    node.account.fetching.MAX_UNREADABLE
+    node.account.fetching.MAX_UNREADABLE node.discovery.public_records.MAX_LISTED
     node.backup.archive.MAX_TOPICS node.backup.unfetched.MAX_COUNTED node.replication.unsent.MAX_COMPARED
     proto.quic.full_packets.MAX_AWAITED proto.quic.bounded.MAX_FLIGHTS proto.quic.bounded.MAX_EXTRA_BYTES
     node.streams.limits.MAX_STREAMS_PER_CONNECTION node.streams.limits.MAX_PUBLIC_STREAMS_PER_PEER

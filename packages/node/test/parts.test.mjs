@@ -68,7 +68,7 @@ test("an empty or missing value never widens a filter", () => {
 test("a page frees only the cursors that it holds in the present process", async () => {
   const freed = [];
   let cursor = 0;
-  const sidecar = { state: {}, onState: new Set(), call: async (...call) => freed.push(call) };
+  const sidecar = { state: {}, onState: new Set(), call: async (method, params) => freed.push([method, params]) };
   const permissions = { requireCommand() {}, call: (pass, method, params) => pass(method, params) };
   const session = new Session({ sidecar, call: async () => ({ cursor: ++cursor }) }, permissions);
   const follow = () => session.answer("call", { method: "topic.follow" }, new AbortController());
