@@ -239,7 +239,7 @@ async def test_a_proxy_that_resolves_every_name_to_a_stand_in(tmp_path, own_rela
 
         def member(relay):
             config = {"pkarr": {"relays": ["http://127.0.0.1:8080"]}}
-            config["relay"] = {"mode": "only", "urls": [f"http://{relay}/"]}
+            config["relay"] = {"mode": "only", "urls": [f"http://{relay}/"], "allow_foreign": True}
             return node(prefix=[*host.prefix, *with_hosts(tmp_path / "hosts")], config=config)
 
         async with (
