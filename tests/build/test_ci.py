@@ -85,7 +85,7 @@ def runs_of_pytest(goals):
 
 @cache
 def has_marks(expression, marks):
-    return eval(expression, {}, defaultdict(bool, dict.fromkeys(marks, True)))  # noqa: S307
+    return eval(expression, {}, defaultdict(bool, dict.fromkeys(marks, True)))  # noqa: S307 - our Makefile wrote it
 
 
 def is_chosen(options, nodeid):

@@ -170,3 +170,21 @@ async def test_a_topic_that_is_left_stays_listed(town):
     await ada.call("topic.leave", topic_id=topic)
     assert await still_public(ada) == ([], True)
     assert "still finds our id in the DHT, for up to 10 h" in str(await ada.call("privacy.describe"))
+
+
+@pytest.mark.parametrize("allows_foreign", [False, True])
+@in_town
+async def test_a_caller_who_has_left_is_not_called_back_at_his_relay(town, allows_foreign):
+    ada = await town.laptop({"relay": {"mode": "only", "allow_foreign": allows_foreign}}).start()
+    ben = await town.laptop({"relay": {"urls": [FOREIGN]}}).start()
+    await sleep(10)
+    topic = (await ada.call("topic.join", topic="garden"))["topic_id"]
+    await ben.call("topic.join", topic="garden", bootstrap=[(await ada.call("node.ticket"))["ticket"]])
+    await sleep(10)
+    assert ada.neighbors(topic)
+    await ben.kill()
+    called = set()
+    for _ in range(60):
+        await sleep(5)
+        called |= calls(ada)
+    assert called == ({FOREIGN} if allows_foreign else set())
