@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import time
 from contextlib import suppress
 from typing import Any
 
@@ -8,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kits.calls import calls_of
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.bencode import (
     MAX_BYTES,
@@ -132,12 +132,9 @@ def test_limits(over: int, fits: bool) -> None:
         b"l" * 10_000_000,
     ],
 )
-def test_a_bomb_costs_no_time(bomb: bytes) -> None:
-    """At most 1 ms per KiB; the best of three runs counts, because other processes use this machine."""
-    took = []
-    for _ in range(3):
-        start = time.process_time()
+def test_a_bomb_costs_a_few_calls_for_each_byte_that_is_allowed(bomb: bytes) -> None:
+    def attempt() -> None:
         with suppress(DecodeError):
             decode(bomb)
-        took.append(time.process_time() - start)
-    assert min(took) < 0.002
+
+    assert calls_of(attempt) < 2 * MAX_BYTES

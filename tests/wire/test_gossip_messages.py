@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import time
 import tracemalloc
 from typing import Any
 
@@ -292,15 +291,24 @@ def test_nothing_is_allocated_from_a_declared_length() -> None:
     assert peak < 10_000
 
 
-def test_a_frame_in_single_bytes_takes_linear_time() -> None:
+def test_a_frame_in_single_bytes_is_not_copied_for_each() -> None:
     """Copying the partial frame at every byte would move 137 GB and take seconds."""
     body = bytes(512 * 1024)
     reader = FrameReader(len(body))
     reader.feed(stream_header(TOPIC) + len(body).to_bytes(4, "big"))
-    start = time.process_time()
-    bodies = [found for at in range(len(body)) for found in reader.feed(body[at : at + 1])]
-    assert bodies == [body]
-    assert time.process_time() - start < 2.0
+    assert reader.feed(body[:-1000]) == []
+    copies = 0
+    tracemalloc.start()
+    try:
+        for _ in range(999):
+            tracemalloc.reset_peak()
+            assert reader.feed(b"\0") == []
+            held, peak = tracemalloc.get_traced_memory()
+            copies += peak - held > len(body) // 2
+    finally:
+        tracemalloc.stop()
+    assert copies <= 1  # The buffer may have to grow once.
+    assert reader.feed(b"\0") == [body]
 
 
 @pytest.mark.parametrize("step", [1, 37, 1_200, 100_000])

@@ -1,7 +1,6 @@
 from __future__ import annotations
 
 import struct
-import time
 from contextlib import suppress
 
 import dns.message
@@ -9,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kits.calls import calls_of
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -189,16 +189,11 @@ def hostile() -> list[bytes]:
 
 @pytest.mark.parametrize("number", range(len(hostile())))
 def test_a_hostile_message_costs_little(number: int) -> None:
-    """The goal is 1 ms per KiB on an idle core.
-
-    The best of many runs counts, with a margin for slow machines.
-    """
     data = hostile()[number]
-    best = float("inf")
-    for _ in range(50):
-        before = time.process_time()
+
+    def attempt() -> None:
         with suppress(DecodeError):
             decode(data)
-        best = min(best, time.process_time() - before)
-    print(f"{len(data)} bytes: {best * 1000:.2f} ms")
-    assert best < 0.005 * len(data) / 1024
+
+    attempt()  # It imports its library.
+    assert calls_of(attempt) < 20 * len(data)  # The dearest takes 12 for each byte.

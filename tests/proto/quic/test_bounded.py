@@ -7,13 +7,13 @@ the attack of aioquic issue #589, where eleven such frames cost 1 GiB.
 from __future__ import annotations
 
 import gc
-import time
 from pathlib import Path
 
 import pytest
 from aioquic.buffer import encode_uint_var
 from aioquic.quic.packet_builder import QuicDeliveryState
 
+from kits.calls import calls_of
 from kits.quic_net import QuicNet, buffered
 from kits.quic_packets import client_initial, crypto, sealed
 from kukuri_sidecar.errors import LimitReached
@@ -215,12 +215,16 @@ def test_a_stream_of_holes_costs_little_cpu() -> None:
         place(dialled._quic, stream, 2 * n + 1)
         push(client, dialled)
     net.passes = server_pass
-    cpu = time.process_time()
-    for data in datagrams:
-        server.core.receive([(data, client.address)], net.now)
-        server.core.transmit(net.now)
+
+    def feed(some) -> None:
+        for data in some:
+            server.core.receive([(data, client.address)], net.now)
+            server.core.transmit(net.now)
+
+    early = calls_of(lambda: feed(datagrams[: 2 * MAX_RANGES]))
     assert not server.core.connections
-    assert time.process_time() - cpu < 0.2  # only 65 of 2,000 are processed; all of them would take a second
+    late = calls_of(lambda: feed(datagrams[-2 * MAX_RANGES :]))
+    assert late < early / 2  # The connection has ended, so these are not processed.
 
 
 # --- the handshake, before the peer is authenticated --------------------------------------------------------
