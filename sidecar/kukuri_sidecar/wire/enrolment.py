@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from enum import IntEnum
 from hashlib import sha256
+from hmac import digest
 from typing import NamedTuple
 
 from kukuri_sidecar.errors import DecodeError
@@ -25,6 +26,7 @@ class Request(NamedTuple):
     group_id: TopicId
     access_key: bytes = b""
     seed: bytes = b""
+    proof: bytes = b""  # Only in a check, and not in those of 0.7.0 and 0.8.0.
 
     def __repr__(self) -> str:
         return f"Request({self.step.name})"
@@ -32,7 +34,7 @@ class Request(NamedTuple):
 
 def encode_request(request: Request) -> bytes:
     """Return the payload of a direct message."""
-    return bytes([request.step]) + request.group_id + request.access_key + request.seed
+    return bytes([request.step]) + request.group_id + request.access_key + request.seed + request.proof
 
 
 def decode_request(payload: bytes) -> Request:
@@ -44,7 +46,14 @@ def decode_request(payload: bytes) -> Request:
     if len(payload) < end:
         raise DecodeError("enrolment", len(payload), "ends inside a field")
     group_id, *secrets = (payload[at : at + ID_BYTES] for at in range(1, end, ID_BYTES))
+    if step is Step.CHECK and len(payload) >= end + ID_BYTES:
+        return Request(step, TopicId(group_id), proof=payload[end : end + ID_BYTES])
     return Request(step, TopicId(group_id), *secrets)
+
+
+def key_proof(access_key: bytes, caller: EndpointId) -> bytes:
+    """Return what shows a keeper whether it has the same access key as its caller."""
+    return digest(access_key, b"kukuri-sidecar/enrol/1/check" + caller, "sha256")
 
 
 def rank(group_id: TopicId, keeper: EndpointId) -> bytes:

@@ -19,7 +19,7 @@ from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.topics.joining import Joining
 from kukuri_sidecar.proto.group.keyring import random_bytes
 from kukuri_sidecar.proto.patience import patience_s
-from kukuri_sidecar.wire.enrolment import Request, Step, encode_request, rank
+from kukuri_sidecar.wire.enrolment import Request, Step, encode_request, key_proof, rank
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
 
 # Ours: an invitation lasts only as long as its attempt, so not even a kill leaves one open.
@@ -88,7 +88,7 @@ class Applicant:
             wait_s = min(
                 deadline - anyio.current_time(), patience_s(DIAGNOSIS_S, peers.expected_rtt_s(keeper))
             )
-            answer = await self._send(keeper, Request(Step.CHECK, topic_id), wait_s)
+            answer = await self._send(keeper, self._question(membership), wait_s)
             if answer == "full":
                 found[keeper] = "keeper_full"
             # A neighbour says no while it saves its admission, and so does an app that acts as a keeper.
@@ -200,7 +200,7 @@ class Applicant:
 
     async def _check(self, membership: Membership, keeper: EndpointId) -> Answer:
         topic = membership.topic
-        if (answer := await self._send(keeper, Request(Step.CHECK, topic.topic_id))) == "away":
+        if (answer := await self._send(keeper, self._question(membership))) == "away":
             return answer
         shown = self._roll.shown.setdefault(keeper, {})
         if answer == "no":
@@ -210,6 +210,10 @@ class Applicant:
         if self._groups.follower and topic.settings.account:
             self._groups.follower.wake()
         return "no" if answer == "no" else "yes"
+
+    def _question(self, membership: Membership) -> Request:
+        proof = key_proof(membership.group.keys.secret[ID_BYTES:], self._groups.peers.own_id)
+        return Request(Step.CHECK, membership.topic.topic_id, proof=proof)
 
     async def _attempt(self, membership: Membership, keeper: EndpointId, lost: set[EndpointId]) -> Answer:
         group, topic = membership.group, membership.topic
