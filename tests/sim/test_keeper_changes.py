@@ -329,3 +329,93 @@ async def test_removing_a_former_keeper_does_not_stop_the_next_move(town):
     account = await ada.call("account.get")
     assert await keepers_of(ada, topic) == ids(second, third)
     assert (sorted(account["keepers"]), account["note"]) == (sorted(ids(second, third)), None)
+
+
+@pytest.fixture
+def calls(monkeypatch):
+    """The keeper and the caller of each connection that a keeper takes."""
+    pairs, changed = [], Enrolled.link_changed
+
+    def note(self, link):
+        if self._node.peers.links.get(link.peer) is link:
+            pairs.append((self._node.peers.own_id.hex(), link.peer.hex()))
+        changed(self, link)
+
+    monkeypatch.setattr(Enrolled, "link_changed", note)
+    return pairs
+
+
+async def restart(host, *lists, **more):
+    await host.laptop.quit()
+    host.laptop.config = host.laptop.town.config(NO_SERVERS | naming(*lists, **more))
+    await host.laptop.start()
+
+
+@pytest.mark.parametrize("old_is", ["former", "in no list", "absent"])
+@in_town
+async def test_a_member_who_was_away_finds_the_group_at_its_new_keeper(town, old_is):
+    old, new = await open_keeper(town), await open_keeper(town)
+    ada, ben = [await app(town, [old] * (old_is != "absent")) for _ in range(2)]
+    await bring(ada, topic := await create(ada), ben)
+    await sleep(5)
+    await ben.laptop.quit()
+    await update(ada, [new], [old])
+    await ada.call("group.enrol", topic_id=topic)
+    await say(ada, topic, b"moved")
+    await sleep(30)
+    lists = naming([new], [old] * (old_is == "former"))
+    for one in (ada, old):
+        await one.laptop.quit()
+    ben.laptop.config = town.config(NO_SERVERS | lists)
+    await ben.laptop.start()
+    await sleep(30)
+    await reads(ben, topic, b"moved")
+    assert new.endpoint_id in await keepers_of(ben, topic)
+
+
+@in_town
+async def test_a_member_calls_ever_more_rarely_and_names_no_group(town, requests, calls):
+    old, new = await open_keeper(town), await open_keeper(town)
+    ada, ben = await app(town, [old]), await app(town, [old])
+    await bring(ada, topic := await create(ada), ben)
+    await sleep(5)
+    lists = naming([new], [old])
+    for one in (ada, old):
+        await one.laptop.quit()
+    requests.clear()
+    calls.clear()
+    await ben.call("config.set", patch=lists)
+    await sleep(700)
+    assert (requests, saved(new), ben.laptop.neighbors(topic)) == ([], set(), set())
+    assert 3 <= len(calls) <= 6
+
+
+@in_town
+async def test_a_group_without_a_keeper_causes_one_call_for_each_start_and_none_after_keeper_false(
+    town, requests, calls
+):
+    served = await open_keeper(town)
+    ada, ben, cem = [await app(town, []) for _ in range(3)]
+    await bring(ada, (await ada.call("group.create", name="apart", keeper=False))["topic_id"], ben)
+    await create(cem)
+    for _ in range(2):
+        for host in (ada, ben, cem):
+            await restart(host, [served])
+        await sleep(150)
+    assert (requests, calls) == ([], [(served.endpoint_id, cem.endpoint_id)] * 2)
+
+
+@pytest.mark.parametrize("copies", [1, 2])
+@in_town
+async def test_nobody_calls_a_keeper_for_a_group_that_has_removed_it(town, calls, copies):
+    keepers = [await open_keeper(town) for _ in range(copies)]
+    ada, ben = [await app(town, keepers, copies=copies) for _ in range(2)]
+    await bring(ada, topic := await create(ada), ben)
+    await sleep(30)
+    await ada.call("group.remove", topic_id=topic, endpoint_id=keepers[0].endpoint_id)
+    await sleep(30)
+    calls.clear()
+    for host in (ada, ben):
+        await restart(host, keepers, copies=copies)
+    await sleep(100)
+    assert {keeper for keeper, _ in calls} == ids(*keepers[1:])

@@ -3,7 +3,7 @@
 import pytest
 
 from kukuri_sidecar.node.account.account import Account
-from kukuri_sidecar.node.enrolment.applicant import Applicant
+from kukuri_sidecar.node.enrolment import choice
 from kukuri_sidecar.node.enrolment.roll import Roll
 from sim.town.keeper_lives import MISHAPS, tell
 
@@ -47,13 +47,13 @@ async def no_note_is_given(life, patch):
 
 
 async def a_removal_is_ignored(life, patch):
-    patch.setattr(Applicant, "_may_add", lambda *_: True)
+    patch.setattr(choice, "_is_welcome", lambda *_: True)
     await life.happen("removes")
     await life.check()
 
 
 async def nothing_moves(life, patch):
-    patch.setattr(Roll, "is_short", lambda *_: False)
+    patch.setattr(choice.GroupFacts, "follows", False)
     for keeper in life.keepers[:2]:
         await life.happen("replaced", keeper)
     await life.check()

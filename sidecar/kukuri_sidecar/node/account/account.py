@@ -23,7 +23,6 @@ from kukuri_sidecar.node.account.keeping import Keeping
 from kukuri_sidecar.node.account.rehearsal import RehearsalDriver
 from kukuri_sidecar.node.account.store import Store
 from kukuri_sidecar.node.blobs.progress import RequestId
-from kukuri_sidecar.node.enrolment.removals import has_opted_out, has_removed_keeper
 from kukuri_sidecar.node.enrolment.service import Enrolment
 from kukuri_sidecar.node.groups.warnings import OpenInvitations, RemovalFromAll
 from kukuri_sidecar.node.room_files.service import RoomFiles
@@ -372,10 +371,8 @@ class Account:
             return plan.is_waiting
 
     def _may_enrol(self) -> bool:
-        home, roll = self._driver.home, self._enrolment.roll
-        if roll.of(home):
-            return bool(roll.current) and not has_opted_out(home.group, roll.current, roll.listed)
-        return bool(roll.current) and not (home.people.keepers or has_removed_keeper(home.group, 0))
+        roll = self._enrolment.roll
+        return bool(roll.current) and roll.facts(self._driver.home).wants_mark
 
     def _keeper_note(self) -> str | None:
         home, peers = self._driver.home, self._groups.peers

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
+from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Literal
@@ -12,7 +13,8 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.direct.messenger import Messenger
-from kukuri_sidecar.node.enrolment.removals import has_opted_out, has_removed_keeper
+from kukuri_sidecar.node.enrolment.choice import Choice
+from kukuri_sidecar.node.enrolment.removals import has_removed_keeper
 from kukuri_sidecar.node.enrolment.roll import Roll
 from kukuri_sidecar.node.groups.membership import Membership
 from kukuri_sidecar.node.groups.service import Groups
@@ -69,10 +71,10 @@ class Applicant:
     async def enrol(self, membership: Membership) -> None:
         """Save that a group wants a keeper."""
         await membership.saved()
-        group, roll = membership.group, self._roll
-        is_out = roll.of(membership) and has_opted_out(group, roll.current, roll.listed)
-        if is_out and (invite := self._inviter(membership)):
+        group, facts = membership.group, self._roll.facts(membership)
+        if facts.has_listed and facts.has_opted_out and (invite := self._inviter(membership)):
             invite(group.wall_ms())  # Nobody gets it: it tells all admins that the removal is over.
+        membership.topic.settings = replace(membership.topic.settings, no_keeper=False)
         await _mark(membership, len(group.log.entries))
         self.wake()
 
@@ -129,7 +131,25 @@ class Applicant:
                 await self._ask_in_turn(one, away, repeats=repeats)
             except SidecarError:  # The disk, or our right to invite, may be back next time.
                 has_failed = True
-        return has_failed or any(self._answers.values()) or any(map(_is_marked, wanting.values()))
+        calls = [call for one in wanting.values() for call in self._choices(one).items()]
+        for keeper, choice in dict.fromkeys(calls):
+            if keeper not in away and (choice is Choice.CALL_ONCE or (choice is Choice.CALL and repeats)):
+                await self._call(keeper)
+        is_left = has_failed or any(choice is Choice.CALL for _, choice in calls)
+        return is_left or any(self._answers.values()) or any(map(_is_marked, wanting.values()))
+
+    async def _call(self, keeper: EndpointId) -> None:
+        """Connect, and name no group. The connection then idles out, unless the keeper lists one of ours."""
+        peers = self._groups.peers
+        self._roll.called.add(keeper)
+        if hint := self._roll.current.get(keeper):
+            peers.learn(hint, "bootstrap")
+            peers.leases.hold(keeper, self)
+            try:
+                with suppress(SidecarError):
+                    await peers.dial(keeper, ANSWER_S)
+            finally:
+                peers.leases.release(keeper, self)
 
     async def _ask_in_turn(self, membership: Membership, away: set[EndpointId], *, repeats: bool) -> None:
         group, topic, roll = membership.group, membership.topic, self._roll
@@ -153,15 +173,12 @@ class Applicant:
 
         async def add() -> None:
             for keeper in sorted(roll.current, key=partial(rank, topic.topic_id)):
-                if keeper not in {*asked, *roll.of(membership)} and self._may_add(membership, keeper, lost):
+                if keeper not in asked and self._may_add(membership, keeper, lost):
                     await ask(keeper)
 
         await add()  # This comes first, as a keeper that is away would outlast an unlock.
         for keeper in roll.of(membership):
-            is_due = roll.is_in_doubt(keeper, membership) or (
-                _is_marked(membership) and keeper in roll.current
-            )
-            if is_due and keeper not in asked and topic.is_open and group.is_in:
+            if keeper not in asked and self._choices(membership).get(keeper) is Choice.CHECK:
                 await ask(keeper)
         await add()
         held = [one for one in roll.of(membership) if one in roll.current and one in asked - answers.keys()]
@@ -176,21 +193,12 @@ class Applicant:
         ):
             await _mark(membership, None)
 
+    def _choices(self, membership: Membership, lost: Container[EndpointId] = ()) -> dict[EndpointId, Choice]:
+        """Call this anew after each wait, as other admins may be at work too."""
+        return self._roll.choices(membership, lost, can_invite=self._inviter(membership) is not None)
+
     def _may_add(self, membership: Membership, keeper: EndpointId, lost: set[EndpointId]) -> bool:
-        """Return whether to invite a keeper. The log is read anew, as other admins may be at work too."""
-        group, topic, roll = membership.group, membership.topic, self._roll
-        active, mark = roll.of(membership), topic.settings.enrolling
-        if not (topic.is_open and keeper in roll.current and self._inviter(membership)):
-            return False
-        if sum(one in roll.current and one not in lost for one in active) >= roll.copies:
-            return False
-        was_removed = any(one.removals for one in group.log.devices_with(keeper))
-        # An unlock marks the home too, and is no wish to have such a keeper back, or a further one.
-        if topic.settings.account and (was_removed or (membership.people.keepers and not active)):
-            return False
-        if mark is not None and not has_removed_keeper(group, mark):
-            return True
-        return bool(active) and not (was_removed or has_opted_out(group, roll.current, roll.listed))
+        return self._choices(membership, lost).get(keeper) is Choice.INVITE
 
     async def _offer(self, membership: Membership, keeper: EndpointId, lost: set[EndpointId]) -> Answer:
         is_in = keeper in membership.group.roster.active

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import TYPE_CHECKING
 
 from kukuri_sidecar.node.config.fields import Config
@@ -11,6 +12,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.ticket import parse_peer
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.enrolment.choice import Choice, GroupFacts
     from kukuri_sidecar.node.groups.membership import Membership
 
 
@@ -23,6 +25,7 @@ class Roll:
         self.copies = 0
         # What each keeper has shown on its latest connection; False if it has stopped being a neighbour.
         self.shown: dict[EndpointId, dict[TopicId, bool]] = {}
+        self.called: set[EndpointId] = set()  # Those that we have tried to connect to without a request.
         self._peers = peers
 
     def configure(self, config: Config) -> None:
@@ -41,6 +44,47 @@ class Roll:
         """Return a group's active keepers of either list."""
         return [key for key in self.listed if _is_keeper(membership, key)]
 
+    def facts(self, membership: Membership, lost: Container[EndpointId] = ()) -> GroupFacts:
+        """Return what decides about a group's keepers. Those in ``lost`` do not count as copies."""
+        from kukuri_sidecar.node.enrolment.choice import GroupFacts
+        from kukuri_sidecar.node.enrolment.removals import has_opted_out, has_removed_keeper
+
+        group, settings, active = membership.group, membership.topic.settings, self.of(membership)
+        mark = settings.enrolling
+        return GroupFacts(
+            missing=self.copies - sum(one in self.current and one not in lost for one in active),
+            has_any=bool(membership.people.keepers),
+            has_listed=bool(active),
+            has_removed=has_removed_keeper(group, 0),
+            has_opted_out=has_opted_out(group, self.current, self.listed),
+            is_declined=settings.no_keeper,
+            is_marked=mark is not None,
+            is_wished=mark is not None and not has_removed_keeper(group, mark),
+            is_home=bool(settings.account),
+        )
+
+    def choices(
+        self, membership: Membership, lost: Container[EndpointId] = (), *, can_invite: bool = False
+    ) -> dict[EndpointId, Choice]:
+        """Return what a member is to do about each keeper that it does not leave alone."""
+        from kukuri_sidecar.node.enrolment.choice import Choice, KeeperFacts, choose
+
+        group, topic = membership.group, membership.topic
+        if not (topic.is_open and group.is_in) or group.keys.is_keeper:
+            return {}
+        facts, found = self.facts(membership, lost)._replace(can_invite=can_invite), {}
+        for key in self.listed:
+            keeper = KeeperFacts(
+                is_current=key in self.current,
+                is_in=_is_keeper(membership, key),
+                is_in_doubt=self.is_in_doubt(key, membership),
+                was_removed=any(one.removals for one in group.log.devices_with(key)),
+                was_tried=key in self.shown or key in self.called,
+            )
+            if (choice := choose(facts, keeper)) is not Choice.LEAVE_ALONE:
+                found[key] = choice
+        return found
+
     def is_short(self, membership: Membership) -> bool:
         """Return whether a group has a keeper of either list, but too few current ones."""
         active = self.of(membership)
@@ -48,14 +92,12 @@ class Roll:
 
     def is_superseded(self, keeper: bytes, membership: Membership) -> bool:
         """Return whether a keeper is a former one beside a current one, so its removal ends nothing."""
-        from kukuri_sidecar.node.enrolment.removals import has_opted_out
-
         active = self.of(membership)
         return (
             keeper in active
             and keeper not in self.current
             and any(one in self.current for one in active)
-            and not has_opted_out(membership.group, self.current, self.listed)
+            and self.facts(membership).follows
         )
 
     def lacks(self, keeper: EndpointId, membership: Membership) -> bool:

@@ -99,6 +99,7 @@ class Enrolment(Carrier):
     def network_changed(self, change: NetworkChange) -> None:
         """Ask again at once."""
         if self._applicant and change & REACHES_MORE:
+            self.roll.called.clear()  # A call without a network was no try.
             self._applicant.wake()
 
     def observable(self) -> Sequence[str]:
@@ -158,12 +159,7 @@ class Enrolment(Carrier):
             self.context.timer_queue.set((self, "survey"), anyio.current_time() + SETTLE_S, self._survey)
 
     def _survey(self, _now: float) -> None:
-        self._is_booked, roll = False, self.roll
-        found = {
-            topic_id
-            for topic_id, one in self._groups.open.items()
-            if one.topic.is_open and one.group.is_in
-            if roll.is_short(one) or any(roll.is_in_doubt(keeper, one) for keeper in roll.of(one))
-        }
+        self._is_booked = False
+        found = {topic_id for topic_id, one in self._groups.open.items() if self.roll.choices(one)}
         if found or self._applicant:
             self.applicant.attend(found)

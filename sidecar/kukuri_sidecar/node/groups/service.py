@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 import anyio
+from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import NeighborDownReason, Standing
 from kukuri_sidecar.errors import ModeMismatch
@@ -76,7 +77,12 @@ class Groups(Service):
         self.is_prepared = True
 
     async def create(
-        self, name: str, index: tuple[str, ...] | None = None, *, enrols: bool = False
+        self,
+        name: str,
+        index: tuple[str, ...] | None = None,
+        *,
+        enrols: bool = False,
+        no_keeper: bool = False,
     ) -> Joined:
         """Make a group and join it. Raises LimitReached or StorageError."""
         await anyio.to_thread.run_sync(_import_modules)
@@ -88,9 +94,8 @@ class Groups(Service):
         self.founded[topic_id] = [encode_record(entry.record) for entry in group.log.entries]
         enrolling = len(group.log.entries) if enrols else None
         try:
-            return await self.topics.join(
-                JoinRequest(topic_id, name, (), None, None, keys=group.keys, index=index, enrolling=enrolling)
-            )
+            request = JoinRequest(topic_id, name, (), None, None, keys=group.keys, index=index)
+            return await self.topics.join(replace(request, enrolling=enrolling, no_keeper=no_keeper))
         finally:
             del self.founded[topic_id]
 

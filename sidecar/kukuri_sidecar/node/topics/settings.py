@@ -51,6 +51,7 @@ class TopicSettings(Struct, frozen=True):
     enrolling: int | None = None  # While a group wants a keeper: the size of its log when that began.
     account: str | None = None  # Only the home of an account has it: this device's ledger, in base64.
     sealed_keys: tuple[bytes, ...] = ()  # Of a group: the id of a home, and a key that its secret opens.
+    no_keeper: bool = False  # The group was created with `keeper: false`, here or by whoever invited us.
 
     @property
     def frees_files(self) -> bool:
@@ -95,6 +96,7 @@ class JoinRequest(Struct, frozen=True):
     # For a keeper's first join of a group: it runs no rendezvous, dials nobody, and lists the group only to
     # its devices. Until it is admitted, it asks those of ``bootstrap`` that are connected.
     is_passive: bool = False
+    no_keeper: bool | None = None
 
 
 _OPTIONS = (
@@ -105,6 +107,7 @@ _OPTIONS = (
     "allow_unsigned",
     "author_per_s",
     "enrolling",
+    "no_keeper",
     "mirror_bytes",
     "free_files",
     "index",
