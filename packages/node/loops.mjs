@@ -4,7 +4,7 @@
  * The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored messages with
  * a cursor of its own until both have the same position. That one stops while the loop is full, so it holds nobody up.
  * A filtered loop keeps its own cursor for good, and gets nothing from the room's.
- * The first loop begins behind, at the join, if `Early` has left messages in the history.
+ * The first loop begins behind, at the join, if its room has given way to the others, see `Early`.
  */
 import { copyOf } from "./copies.mjs";
 import { Early } from "./early.mjs";
@@ -17,6 +17,8 @@ import { Seen } from "./seen.mjs";
 export const MAX_RETRACTED = 10_000;
 const SETTLE_MS = 500;
 const SETTLE_POLL_MS = 5;
+export const LONGEST_READING_MS = 10_000; // Ours: how long an ending waits for a loop that reads from disk.
+export const STALLED_READING_MS = 2000; // Ours: enough for a busy sidecar to open a cursor.
 const FORMER_CURSORS = 32; // more than the joins of one restart make
 
 /** Each process numbers its cursors anew. */
@@ -25,6 +27,7 @@ const isSame = (one, other) => one?.cursor === other.cursor && one.run === other
 export class Loops {
   mayFollow = true; // A page may be allowed to join, but not to open a further cursor.
   #foreverBytes = 0;
+  #mayLose = false; // whether the history may have dropped a message that the room's cursor has passed
   #node;
   #room;
   #loops = new Set();
@@ -33,7 +36,7 @@ export class Loops {
   #position = null;
   #joined = null; // the position at the join
   #begun = new Set(); // whether "ordinary" and "private" messages have had their first loop
-  #early = new Early(); // until the first loop begins
+  #early; // until the first loop begins
   #sent = new Map(); // own session → its latest number
   #retracted = new Map(); // id → whether a listener was told
   #isOver = false;
@@ -42,16 +45,17 @@ export class Loops {
   constructor(node, room) {
     this.#node = node;
     this.#room = room;
+    this.#early = new Early(node.earlyBound);
   }
 
   get isForever() {
     return this.#foreverBytes > 0;
   }
 
-  /** Takes the history's limits. Lower ones may delete messages, for which the first loop must not wait. */
+  /** Takes the history's limits. */
   limit(history) {
     const bytes = history?.forever ? history.max_bytes : 0;
-    if (bytes < this.#foreverBytes) this.#early?.forget();
+    this.#mayLose ||= bytes < this.#foreverBytes;
     this.#foreverBytes = bytes;
   }
 
@@ -98,11 +102,15 @@ export class Loops {
     for (const loop of this.#loops) if (!loop.filter) loop.lastSent = message_id;
   }
 
-  /** Waits briefly for the entry of the last own message and for early ones, so that a room's end does not overtake them. */
+  /** Keeps a room's end from overtaking the last own message, and the loops that read from disk while they advance. */
   async settle() {
-    const isDue = (loop) => loop.early || (loop.lastSent && loop.lastSent !== loop.lastOwn);
-    for (let ms = 0; ms < SETTLE_MS && [...this.#loops].some(isDue); ms += SETTLE_POLL_MS) {
-      await new Promise((resolve) => setTimeout(resolve, SETTLE_POLL_MS));
+    const begun = performance.now();
+    for (let progress = null, advanced = begun; ; await new Promise((resolve) => setTimeout(resolve, SETTLE_POLL_MS))) {
+      const now = performance.now();
+      const reading = [...this.#loops].flatMap(({ owed, position, reader }) => (owed > 0 ? [position, reader.bytes] : [])).join();
+      if (reading !== progress) [progress, advanced] = [reading, now];
+      if (reading && now - advanced < STALLED_READING_MS && now - begun < LONGEST_READING_MS) continue;
+      if (now - begun >= SETTLE_MS || ![...this.#loops].some((loop) => loop.lastSent && loop.lastSent !== loop.lastOwn)) return;
     }
   }
 
@@ -141,17 +149,21 @@ export class Loops {
       cursor: null,
       index: null, // in the name of its cursor
       held: isBehind && !rereads ? [] : null, // messages that wait until the loop has a position
-      early: rereads ? early : null, // until the loop has had all of it
-      keptIds: null, // the stored messages that it gets from there, and not from its cursor
+      // How many stored messages the room's cursor is ahead. Nobody knows that of a loop with a start of its own.
+      owed: rereads ? early.left + early.dropped - early.droppedUnstored : hasStart ? -Infinity : 0,
+      spare: rereads ? new Map() : null, // by id: early messages that the history may have dropped, or null once given
+      earlyLeft: 0, // how many of the next stored messages are for `onEarly`
       onEarly,
     };
     loop.reader = new Reader((message) => this.#take(loop, message));
     this.#loops.add(loop);
-    for (const { message } of early?.kept ?? []) onEarly?.(message);
-    if (rereads) this.#reread(loop);
-    else for (const { message, stored } of early?.kept ?? []) if (!isBehind || !stored) this.#give(loop, message, stored);
-    const count = isBehind && !rereads ? early?.droppedUnstored : early?.dropped;
-    if (count) this.#room.emit("gap", { author: null, count, keep: true });
+    if (rereads) loop.earlyLeft = loop.owed;
+    for (const { message, stored } of early?.take(this.#retracted) ?? []) {
+      onEarly?.(message);
+      if (!isBehind || !stored) this.#give(loop, message, stored);
+      else loop.spare?.set(message.id, message);
+    }
+    this.#gap(isBehind ? early?.droppedUnstored : early?.dropped);
     if (this.#isOver) this.#end(loop);
     else if (isBehind) this.#catchUp(loop);
     return iterate(this.#room.checks.reader(loop.reader, onInvalid), () => {
@@ -177,17 +189,15 @@ export class Loops {
     const { stored } = entry;
     const message = entry.kind === "retraction" ? this.#retract(entry) : this.#room.message(entry, this.#position);
     if (message && stored) this.#room.emit(STORED, message);
-    if (this.#early) this.#noteEarly(this.#early, entry, message);
+    if (message && stored && !entry.permanent) this.#mayLose = true;
+    if (message) this.#early?.keep(message, stored, Boolean(entry.permanent) && this.mayFollow);
     for (const loop of this.#loops) {
       if (loop.filter) continue;
-      if (loop.early) {
-        this.#passEarly(loop, entry, message && copyOf(message));
-        continue;
-      }
       // A history that forgets nothing can keep the messages for a full loop, while the other rooms go on.
       if (stored && this.isForever && loop.reader.bytes > MAX_UNREAD_BYTES && !loop.isBehind) loop.isBehind = loop.isPaused = true;
       if (!loop.isBehind) loop.position = this.#position;
-      if (message && !(loop.isBehind && stored)) this.#give(loop, this.#loops.size > 1 ? copyOf(message) : message, stored);
+      if (message && loop.isBehind && stored) loop.owed++;
+      else if (message) this.#give(loop, this.#loops.size > 1 ? copyOf(message) : message, stored);
       this.#meet(loop);
     }
     const mostBytes = (this.isForever ? 2 : 1) * MAX_UNREAD_BYTES;
@@ -202,16 +212,17 @@ export class Loops {
 
   end(error) {
     this.#isOver = true;
+    this.#early?.end();
     for (const loop of this.#loops) this.#end(loop, error);
     if (this.#cursor) this.#node.unfollow(this.#cursor);
     this.#cursor = null;
   }
 
   #hearOwn(loop, entry) {
-    if (loop.early || (entry.kind === "message" && loop.keptIds?.has(entry.message_id))) this.#hearEarly(loop, entry);
-    else if (entry.kind === "retraction") this.#retract(entry);
-    else if (loop.accepts ? loop.accepts(entry) : entry.stored || loop.filter) this.#give(loop, this.#room.message(entry, entry.position), entry.stored, entry.position);
-    if (loop.isBehind) loop.position = entry.position;
+    loop.position = entry.position;
+    if (entry.kind === "retraction") this.#retract(entry);
+    else if (!loop.filter) this.#hearStored(loop, entry);
+    else if (!loop.accepts || loop.accepts(entry)) this.#give(loop, this.#room.message(entry, entry.position), entry.stored);
     this.#meet(loop);
     if (!loop.isBehind || loop.reader.bytes <= MAX_UNREAD_BYTES) return;
     if (loop.filter && !entry.stored) return loop.reader.hasRoom(); // A later cursor could not make up for these.
@@ -219,7 +230,26 @@ export class Loops {
     this.#stop(loop);
   }
 
-  #give(loop, message, stored, position = loop.position) {
+  /** The room's cursor supplies what is not stored. */
+  #hearStored(loop, entry) {
+    const spare = loop.spare?.get(entry.message_id);
+    if (!entry.stored || spare === null) return;
+    const message = this.#room.message(entry, entry.position);
+    if (spare) loop.spare.set(message.id, null);
+    else if (loop.earlyLeft-- > 0) loop.onEarly?.(message);
+    this.#give(loop, message, true);
+    if (!spare && --loop.owed === 0) this.#giveSpare(loop);
+  }
+
+  /** While the loop lacks messages, whoever saves a position must not skip them. */
+  #giveSpare(loop) {
+    for (const [id, message] of loop.spare ?? []) {
+      if (message) this.#give(loop, loop.owed > 0 ? { ...message, position: loop.position } : message, true);
+      loop.spare.set(id, null);
+    }
+  }
+
+  #give(loop, message, stored) {
     if (message.changed) return void loop.reader.push(message);
     if (message.own && message.seq <= loop.sent?.get(message.session)) return;
     if (loop.lastSent === loop.lastOwn) loop.lastSent = null; // An edit or a reaction may follow it.
@@ -230,7 +260,7 @@ export class Loops {
       return void (loop.filter?.folded && loop.reader.push({ ...message, changed: true }));
     }
     // Whoever saves the room's position from a loop that is behind would skip the messages between.
-    loop.reader.push(loop.isBehind && !stored ? { ...message, position } : message);
+    loop.reader.push(loop.isBehind && !stored ? { ...message, position: loop.position } : message);
   }
 
   #take(loop, message) {
@@ -240,13 +270,20 @@ export class Loops {
 
   #meet(loop) {
     if (loop.filter || !loop.isBehind || loop.held || loop.position === null || loop.position !== this.#position) return;
+    // The history gives neither a retracted message nor its edits, and they are no loss.
+    if (this.#retracted.size > 0 && !this.#mayLose) loop.owed = 0;
     this.#goLive(loop);
   }
 
   #goLive(loop) {
-    this.#endEarly(loop, loop.early?.isExact ? loop.early.left : 0);
-    Object.assign(loop, { isBehind: false, isPaused: false, position: this.#position, keptIds: null });
+    this.#giveSpare(loop);
+    this.#gap(loop.owed);
+    Object.assign(loop, { isBehind: false, isPaused: false, position: this.#position, owed: 0, spare: null, earlyLeft: 0 });
     this.#stop(loop);
+  }
+
+  #gap(count) {
+    if (count > 0) this.#room.emit("gap", { author: null, count, keep: true });
   }
 
   #catchUp(loop) {
@@ -265,17 +302,12 @@ export class Loops {
       this.#release(loop);
       this.#meet(loop);
     };
+    // A first loop that gets no cursor has a gap, but goes on.
+    const refused = (error) => (loop.spare ? this.#goLive(loop) : this.#end(loop, error));
     // After a death, `resume` brings us here again.
-    const opening = this.#node.follow(follow).catch((error) => this.#node.isDeath(error) || this.#refused(loop, error));
+    const opening = this.#node.follow(follow).catch((error) => this.#node.isDeath(error) || refused(error));
     loop.opening = opening;
     void opening.then(() => loop.opening === opening && (loop.opening = null));
-  }
-
-  /** A first loop that gets no cursor has a gap, but goes on. */
-  #refused(loop, error) {
-    if (!loop.early) return this.#end(loop, error);
-    this.#endEarly(loop, loop.early.left);
-    this.#goLive(loop);
   }
 
   /** An older sidecar has no cursors, and stores at most 10,000 messages. */
@@ -303,7 +335,9 @@ export class Loops {
     this.#loops.delete(loop);
     this.#stop(loop);
     this.#release(loop);
-    this.#endEarly(loop, this.#isOver ? loop.early?.left : 0);
+    this.#giveSpare(loop);
+    if (this.#isOver) this.#gap(loop.owed);
+    loop.owed = 0;
     loop.reader.end(error);
   }
 
@@ -313,66 +347,5 @@ export class Loops {
     this.#retracted.set(id, this.#room.hears("retracted"));
     if (this.#retracted.size > MAX_RETRACTED) this.#retracted.delete(this.#retracted.keys().next().value);
     this.#room.emit("retracted", { id, author, ...personOf({ person }) });
-  }
-
-  #noteEarly(early, entry, message) {
-    if (!message) early.retract(entry);
-    else if (entry.permanent && this.mayFollow) early.leave(entry, message.data);
-    else early.keep(message, entry.stored);
-  }
-
-  #reread(loop) {
-    loop.early.isOpen = true;
-    loop.keptIds = new Set(loop.early.kept.filter(({ stored }) => stored).map(({ message }) => message.id));
-    this.#advance(loop);
-  }
-
-  /** What comes while the first loop reads the history takes its place behind the early messages. */
-  #passEarly(loop, entry, message) {
-    const { early } = loop;
-    // Unless the runs are exact, the loop's own cursor may have given this one already.
-    if (early.isExact || !message || !entry.stored) {
-      this.#noteEarly(early, entry, message);
-      if (message && entry.stored && !entry.permanent) loop.keptIds.add(message.id);
-    }
-    if (early.isFull) this.#endEarly(loop);
-    else this.#advance(loop);
-    this.#meet(loop);
-  }
-
-  /** Takes an entry of the first loop's own cursor. The room's tells of the retractions. */
-  #hearEarly(loop, entry) {
-    if (entry.kind === "retraction" || !entry.stored || loop.keptIds.has(entry.message_id)) return;
-    const { early } = loop;
-    const run = early.strike(entry);
-    if (run) this.#giveKept(loop, early.take(run.place), false);
-    else if (early.isExact) this.#endEarly(loop); // This cursor has overtaken the room's.
-    const message = this.#room.message({ ...entry, ...(run && { delivered_from: run.via, round: run.hops }) }, entry.position);
-    if (run?.isEarly ?? !early.isExact) loop.onEarly?.(message);
-    this.#give(loop, message, true);
-    loop.position = entry.position;
-    if (run) this.#advance(loop);
-  }
-
-  #advance(loop) {
-    const { early } = loop;
-    if (early.isExact) this.#giveKept(loop, early.take(), true);
-    if (early.hasRuns) return;
-    if (early.isExact) this.#goLive(loop);
-    else this.#endEarly(loop);
-  }
-
-  /** A message keeps its position only if `isInTurn`, which is that the loop has had all before it. */
-  #giveKept(loop, kept, isInTurn) {
-    for (const { message, stored } of kept) {
-      const { position } = isInTurn ? message : loop;
-      this.#give(loop, { ...message, position }, stored, position);
-    }
-  }
-
-  #endEarly(loop, missed = 0) {
-    if (loop.early) this.#giveKept(loop, loop.early.take(Infinity), false);
-    loop.early = null;
-    if (missed) this.#room.emit("gap", { author: null, count: missed, keep: true });
   }
 }

@@ -1,6 +1,7 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
 import { Account, AccountView } from "./account.mjs";
 import { Arrivals } from "./arrivals.mjs";
+import { SharedBound } from "./early.mjs";
 import { clearFiles } from "./files.mjs";
 import { explainGroups, GROUP_TYPES } from "./group.mjs";
 import { Joins } from "./joins.mjs";
@@ -40,6 +41,7 @@ export class Rooms {
   #arrivals;
   #isOlder;
   #joined = new Map(); // topic id → { room, joins, notes, inside, streams, rejoin, isLost, isOwn, hasHistory }
+  #earlyBound = new SharedBound();
   #notifications = new Set();
   #ended = null;
   #progress = new Set();
@@ -423,6 +425,7 @@ export class Rooms {
         isDeath: this.#host.isDeath,
         hasProfile: this.#host.hasProfile,
         isOlder: this.#isOlder,
+        earlyBound: this.#earlyBound,
         name: this.#host.name,
         call: this.call,
         errorOf: this.#host.errorOf,

@@ -4,9 +4,10 @@ import gc
 import queue
 from dataclasses import replace
 
+import anyio
 import pytest
 from kukuri_client import Gap, Message
-from kukuri_client.rooms.early import MAX_RUNS, Early
+from kukuri_client.rooms import early
 
 from kits.python_nodes import CLIENTS, opened
 from peers import released
@@ -16,6 +17,12 @@ pytestmark = pytest.mark.e2e
 
 NOBODY = "00" * 32
 DIRECT = {**LOOPBACK, "relay": {"mode": "disabled"}}
+
+
+@pytest.fixture
+def three_fit(monkeypatch):
+    """Let the rooms hold three small messages."""
+    monkeypatch.setattr(early, "MAX_UNREAD_BYTES", 3_500)
 
 
 def with_profile(client, folder, **more):
@@ -65,6 +72,15 @@ def first(host, room, count):
     return [one.data for one in take(host, on_loop(host, room.messages), count)]
 
 
+def rest(host, loop):
+    """Read a loop of a node that is closed."""
+
+    async def read():
+        return [one.data async for one in loop]
+
+    return anyio.run(read) if host.portal else [one.data for one in loop]
+
+
 def meet(room):
     members = queue.Queue()
     room.on("members", members.put)
@@ -73,7 +89,7 @@ def meet(room):
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_the_host_holds_no_stored_message_and_a_late_loop_gets_what_a_live_one_did(client, tmp_path):
+def test_a_late_loop_gets_what_a_live_one_did(client, tmp_path):
     with with_profile(client, tmp_path) as host, opened("blocking", config=DIRECT) as other:
         room = host.do(host.node.join, "tray", history="forever")
         ben = other.node.join(host.do(room.invite))
@@ -85,10 +101,6 @@ def test_the_host_holds_no_stored_message_and_a_late_loop_gets_what_a_live_one_d
         host.do(room.edit, gone, {"text": "still"})
         host.do(room.retract, gone)
         retracted.get(timeout=DEADLINE_S)
-        gc.collect()
-        messages = [one for one in gc.get_objects() if type(one) is Message]
-        held = [one.data for one in messages if one.author == other.node.id and not one.own]
-        assert sorted(held) == ["between", "first", "last"]
 
         restart(host, room)
         loop = on_loop(host, room.messages)
@@ -100,6 +112,58 @@ def test_the_host_holds_no_stored_message_and_a_late_loop_gets_what_a_live_one_d
         assert [one.data for one in take(host, resumed, 3)] == [*sent[4:6], 5]
         host.do(room.send, 6)
         assert take(host, loop, 1)[0].data == 6
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("from_disk", [False, True])
+def test_after_a_catch_up_an_edit_comes_behind_its_target(client, from_disk, tmp_path, request):
+    if from_disk:
+        request.getfixturevalue("three_fit")
+    with with_profile(client, tmp_path / "ada") as host, with_profile("blocking", tmp_path / "ben") as other:
+        ben = other.node.join("lunch", history="forever")
+        lunch = ben.send({"text": "lunch at 12"}).id
+        ben.send({"text": "who comes?"})
+        restart(other, ben)  # Only the history has the messages of a session that has ended.
+        room = host.do(host.node.join, ben.invite())
+        witness = on_loop(host, room.messages, not_from=NOBODY)
+        assert [one.late for one in take(host, witness, 2)] == [True, True]
+        ben.edit(lunch, {"text": "lunch at 1"})
+        ben.send({"text": "I do"})
+        take(host, witness, 2)
+        host.do(room.count)
+        gc.collect()
+        held = [one for one in gc.get_objects() if type(one) is Message and one.author == other.node.id]
+        assert sum(not one.own for one in held) == (0 if from_disk else 4)
+        texts = [data.get("fields", data)["text"] for data in first(host, room, 4)]
+        assert texts == ["lunch at 12", "who comes?", "lunch at 1", "I do"]
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.usefixtures("three_fit")
+def test_loops_that_close_ends_get_all_and_later_ones_what_their_rooms_have_held(client, tmp_path):
+    with with_profile(client, tmp_path) as host:
+        names = ["ended, disk", "later, disk", "ended, memory", "later, memory"]
+        rooms = [host.do(host.node.join, name, history="forever") for name in names]
+        gaps = [told(host, room, "gap") for room in rooms]
+        # The first gives way to the second, and that to the third.
+        for room, values in zip(rooms, [[1, 2, 3], [4, 5, 6], [7, 8], [9]], strict=True):
+            send(host, room, values)
+        ended = [on_loop(host, room.messages) for room in rooms[::2]]
+    loops = [ended[0], rooms[1].messages(), ended[1], rooms[3].messages()]
+    assert [rest(host, loop) for loop in loops] == [[1, 2, 3], [], [7, 8], [9]]
+    assert [list(one.queue) for one in gaps] == [[], [Gap(None, 3)], [], []]
+
+
+@pytest.mark.usefixtures("three_fit")
+def test_a_loop_that_reads_from_disk_after_a_restart_gives_each_message_once(tmp_path):
+    with with_profile("blocking", tmp_path) as host:
+        room = host.node.join("tray", history="forever")
+        gaps = told(host, room, "gap")
+        send(host, room, [1, 2, 3, 4])
+        restart(host, room)
+        loop = room.messages()
+        room.send(5)
+    assert (rest(host, loop), list(gaps.queue)) == ([1, 2, 3, 4, 5], [])
 
 
 def test_what_a_full_history_drops_is_still_given(tmp_path):
@@ -147,19 +211,12 @@ def test_with_an_older_sidecar_the_host_keeps_the_messages(tmp_path):
         assert first(host, room, 2) == [1, 2]
 
 
+@pytest.mark.usefixtures("three_fit")
 def test_a_first_loop_after_a_leave_is_told_of_its_gap(tmp_path):
     with with_profile("blocking", tmp_path) as host:
         room = host.node.join("left", history="forever")
-        send(host, room, [1, 2])
+        send(host, room, [1, 2, 3, 4])
         gaps = told(host, room, "gap")
         room.leave()
         assert list(room.messages()) == []
-        assert gaps.get(timeout=DEADLINE_S) == Gap(None, 2)
-
-
-@pytest.mark.parametrize("over", [-1, 0, 1])
-def test_a_room_remembers_so_many_runs(over):
-    early = Early()
-    for number in range(MAX_RUNS + over):
-        early.leave({"author": "a", "author_session": 1, "author_seq": 2 * number}, None)
-    assert (early.left, early.is_exact) == (MAX_RUNS + over, over <= 0)
+        assert gaps.get(timeout=DEADLINE_S) == Gap(None, 4)

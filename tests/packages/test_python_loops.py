@@ -7,6 +7,7 @@ import anyio
 import pytest
 from kukuri_client import Kukuri, Retracted, RpcError, Synced, TestNetwork, aio
 from kukuri_client.rooms.loops import MAX_RETRACTED, Loops
+from kukuri_client.rooms.node import NodeState
 from kukuri_client.rooms.reader import MAX_UNREAD_BYTES
 
 from packages.test_python_lasting_rooms import KEY, restart, settings
@@ -172,7 +173,7 @@ def test_the_async_client_catches_up_pages_and_retracts(open_node, options):
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_a_room_remembers_so_many_retractions(over):
     events = []
-    loops = Loops(None, lambda _, value: events.append(value) or True, is_keeper=False)
+    loops = Loops(NodeState(has_profile=True), lambda _, value: events.append(value) or True, is_keeper=False)
     for name in [*range(MAX_RETRACTED + over), 0]:
         loops.pass_on({"kind": "retraction", "message_id": name, "author": "a"})
     assert len(events) == MAX_RETRACTED + over + (over > 0)

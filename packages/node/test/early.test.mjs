@@ -7,7 +7,6 @@ import { runInNewContext } from "node:vm";
 
 import { serve } from "../bridge.mjs";
 import { Kukuri } from "../client.mjs";
-import { Early, MAX_RUNS } from "../early.mjs";
 import { connect } from "../page.mjs";
 import { config, groupOf, range, startNodes } from "../testing/nodes.mjs";
 import { holds, until } from "../testing/ports.mjs";
@@ -44,6 +43,23 @@ async function send(from, to, values) {
   return messages;
 }
 
+/** Sends numbered messages of which 41 fit into 8 MiB. */
+async function sendLarge(room, count) {
+  await send(room, room, range(count).map((number) => [number, "x".repeat(200_000)]));
+}
+
+async function rest(messages) {
+  const taken = [];
+  for await (const { data } of messages) taken.push(Array.isArray(data) ? data[0] : data);
+  return taken;
+}
+
+function gapsOf(room) {
+  const counts = [];
+  room.on("gap", ({ count }) => counts.push(count));
+  return counts;
+}
+
 function restart(of, room) {
   killSidecar(of.sidecar.pid);
   return when(room, "rejoin");
@@ -56,19 +72,60 @@ async function pageOf(t, host) {
   return port2;
 }
 
-test("the host holds no stored message, and the first loop gives more than 8 MiB", LIMIT, async () => {
+test("a room that has given way holds no stored message, and its first loop gives more than 8 MiB", LIMIT, async () => {
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc");
   const used = () => (collect(), collect(), process.memoryUsage().heapUsed + process.memoryUsage().external);
   const room = await node.join("tray", FOREVER);
   const before = used();
-  for (const number of range(45)) await send(room, room, [[number, "x".repeat(200_000)]]);
+  const gaps = gapsOf(room);
+  await sendLarge(room, 45);
   assert.ok(used() - before < 2 << 20, `${used() - before} bytes`);
+  await restart(node, room);
   const loop = room.messages();
   await room.send([45]);
   assert.deepEqual(dataOf(await take(loop, 46)).map(([number]) => number), range(46));
   await room.leave();
   await holds(node, 0, 1);
+  assert.deepEqual(gaps, []);
+});
+
+for (const fromDisk of [false, true]) {
+  test(`after a catch-up, an edit comes behind its target, from ${fromDisk ? "disk" : "memory"}`, LIMIT, async () => {
+    const ben = await nodes[1].join(`lunch ${fromDisk}`, FOREVER);
+    const { id } = await ben.send({ text: "lunch at 12" });
+    await ben.send({ text: "who comes?" });
+    await restart(nodes[1], ben); // Only the history has the messages of a session that has ended.
+    const ada = await node.join(await ben.invite());
+    const seen = witness(ada);
+    assert.deepEqual((await take(seen, 2)).map(({ late }) => late), [true, true]);
+    await ben.edit(id, { text: "lunch at 1" });
+    await ben.send({ text: "I do" });
+    await take(seen, 2);
+    await seen.return();
+    if (fromDisk) await sendLarge(ada, 42);
+    const texts = dataOf(await take(ada.messages(), 4)).map((data) => data.text ?? data.fields.text);
+    assert.deepEqual(texts, ["lunch at 12", "who comes?", "lunch at 1", "I do"]);
+    await Promise.all([ada.leave(), ben.leave()]);
+  });
+}
+
+test("loops that close ends get all, and later ones what their rooms have held", LIMIT, async (t) => {
+  const own = await startNodes(1);
+  t.after(own.close);
+  const rooms = [];
+  for (const name of ["ended, disk", "later, disk", "ended, memory", "later, memory"]) rooms.push(await own.nodes[0].join(name, FOREVER));
+  const gaps = rooms.map(gapsOf);
+  // The first gives way to the second, and that to the third. The other node's room takes nothing from them.
+  for (const [at, count] of [22, 22, 20, 2].entries()) await sendLarge(rooms[at], count);
+  const other = await node.join("other", FOREVER);
+  await sendLarge(other, 20);
+  const ended = [rooms[0].messages(), rooms[2].messages()];
+  await own.nodes[0].close();
+  const loops = [ended[0], rooms[1].messages(), ended[1], rooms[3].messages()];
+  assert.deepEqual(await Promise.all(loops.map(rest)), [range(22), [], range(20), range(2)]);
+  assert.deepEqual(gaps, [[], [22], [], []]);
+  await other.leave();
 });
 
 test("a late first loop gives what a live one has got, also after a restart", LIMIT, async () => {
@@ -141,18 +198,17 @@ for (const isAllowed of [true, false]) {
     for (const number of [1, 2]) await room.send(number);
     await room.retract((await room.send(3)).id);
     await told;
-    assert.deepEqual(dataOf(await take(room.messages(), 2)), [1, 2]);
+    // Without a cursor, the room must not give way, but keeps the newest 8 MiB.
+    const gaps = gapsOf(room);
+    for (const number of range(42)) await room.send([number, "x".repeat(200_000)]);
+    const last = when(room, "retracted");
+    await room.retract((await room.send(4)).id);
+    await last;
+    const got = dataOf(await take(room.messages(), isAllowed ? 44 : 41)).map((data) => data[0] ?? data);
+    assert.deepEqual([got, gaps], isAllowed ? [[1, 2, ...range(42)], []] : [range(42).slice(1), [4]]);
     assert.equal(follows, Number(isAllowed));
   });
 }
-
-test("a room remembers so many runs", () => {
-  for (const over of [-1, 0, 1]) {
-    const early = new Early();
-    for (const number of range(MAX_RUNS + over)) early.leave({ author: "a", author_session: 1, author_seq: 2 * number });
-    assert.deepEqual([early.left, early.isExact], [MAX_RUNS + over, over <= 0]);
-  }
-});
 
 test("limits that were lowered meanwhile leave what the history still has", LIMIT, async () => {
   const room = await node.join("lowered", FOREVER);
@@ -161,14 +217,12 @@ test("limits that were lowered meanwhile leave what the history still has", LIMI
   await send(room, room, [3]);
   const loop = room.messages();
   await room.send(4);
-  assert.deepEqual(dataOf(await take(loop, 4)).sort(), [1, 2, 3, 4]);
+  assert.deepEqual(dataOf(await take(loop, 4)), [1, 2, 3, 4]);
 });
 
-test("a first loop after a leave is told of its gap", LIMIT, async () => {
+test("a first loop after a leave gets what the room has held", LIMIT, async () => {
   const room = await node.join("left", FOREVER);
   await send(room, room, [1, 2]);
   await room.leave();
-  const gap = when(room, "gap");
-  assert.equal((await room.messages().next()).done, true);
-  assert.deepEqual(await gap, { author: null, count: 2, keep: true });
+  assert.deepEqual(await rest(room.messages()), [1, 2]);
 });

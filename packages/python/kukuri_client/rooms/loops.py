@@ -3,7 +3,7 @@
 The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored
 messages with a cursor of its own until both have the same position. That one stops while the loop is full,
 so it holds nobody up. A filtered loop keeps its own cursor for good, and gets nothing from the room's.
-The first loop begins behind, at the join, if ``Early`` has left messages in the history.
+The first loop begins behind, at the join, if its room has given way to the others, see ``Early``.
 """
 
 from __future__ import annotations
@@ -11,12 +11,11 @@ from __future__ import annotations
 import weakref
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
-from math import inf
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 from kukuri_client.rooms.copies import copy_of
-from kukuri_client.rooms.early import Early
+from kukuri_client.rooms.early import Early, SharedBound
 from kukuri_client.rooms.reader import MAX_UNREAD_BYTES, Reader
 from kukuri_client.rooms.seen import Seen
 from kukuri_client.rooms.values import Gap, Message, Retracted, message_of
@@ -34,6 +33,7 @@ class Host(Protocol):
     id: str
     has_profile: bool
     is_older: bool
+    early_bound: SharedBound
     unfollows: deque[Cursor]  # the cursors that the node is to end
 
 
@@ -54,8 +54,10 @@ class Loop:
     cursor: Cursor | None = None
     last_sent: str | None = None  # the id of the last message that was sent during this loop
     last_own: str | None = None  # that of the last own one that it got
-    early: Early | None = None  # until the first loop has had all of it
-    kept_ids: set[str] = field(default_factory=set)  # the stored messages that it gets from there
+    # How many stored messages the room's cursor is ahead. It is unknown for a loop with a start of its own.
+    owed: int | None = 0
+    # By id: the early messages that the history may have dropped, or None once they are given.
+    spare: dict[str, Message | None] | None = None
 
     @property
     def has_ended(self) -> bool:
@@ -70,6 +72,11 @@ class Loop:
         return 0 if reader is None or reader.has_ended else reader.bytes
 
     @property
+    def lacks(self) -> int:
+        """How many messages the loop is known to miss if it ends now."""
+        return 0 if self.has_ended else max(0, self.owed or 0)
+
+    @property
     def needs_cursor(self) -> bool:
         """Whether the loop is behind, has room for more, and gets nothing."""
         is_full = self.is_paused and self.bytes > MAX_UNREAD_BYTES // 4
@@ -81,6 +88,7 @@ class Loops:
 
     def __init__(self, host: Host, emit: Callable[[str, object], bool], *, is_keeper: bool) -> None:
         self._forever_bytes = 0
+        self._may_lose = False  # The history may have dropped a message that the room's cursor has passed.
         self.all: list[Loop] = []
         self._host, self._emit, self._is_keeper = host, emit, is_keeper
         self._cursor: Cursor | None = None  # the room's; None while it is being replaced
@@ -88,7 +96,7 @@ class Loops:
         self._position: str | None = None
         self._joined: str | None = None  # the position at the join
         self._begun: set[str] = set()  # whether "ordinary" and "private" messages have had their first loop
-        self._early: Early | None = Early()  # until the first loop begins
+        self._early: Early | None = Early(host.early_bound)  # until the first loop begins
         self._sent: dict[int | None, int] = {}  # the latest number of each own session
         self._retracted: dict[str, bool] = {}  # whether a listener was told, by id
         self._is_over = False
@@ -106,17 +114,18 @@ class Loops:
 
     @property
     def is_settled(self) -> bool:
-        """Whether every loop has got the last own message, and the early ones."""
-        return all(
-            loop.has_ended or (not loop.early and loop.last_sent in (None, loop.last_own))
-            for loop in self.all
-        )
+        """Whether every loop has got the last own message."""
+        return all(loop.has_ended or loop.last_sent in (None, loop.last_own) for loop in self.all)
+
+    @property
+    def reading(self) -> list[tuple[str | None, int]]:
+        """How far the loops are that still lack messages from disk."""
+        return [(loop.position, loop.bytes) for loop in self.all if loop.lacks]
 
     def limit(self, history: Json) -> None:
-        """Take the history's limits. Lower ones may delete messages, so the first loop must not wait."""
+        """Take the history's limits."""
         size = history["max_bytes"] if history.get("forever") else 0
-        if self._early and size < self._forever_bytes:
-            self._early.forget()
+        self._may_lose |= size < self._forever_bytes
         self._forever_bytes = size
 
     def follows(self, run: int) -> bool:
@@ -144,11 +153,10 @@ class Loops:
 
     def refused(self, loop: Loop, error: Exception) -> None:
         """End a loop that gets no cursor. A first loop has a gap instead, and goes on."""
-        if loop.early:
-            self._end_early(loop, loop.early.left)
-            self._go_live(loop)
-        else:
+        if loop.spare is None:
             self.end_loop(loop, error)
+        else:
+            self._go_live(loop)
 
     def read_pages(self, loop: Loop, stored: list[Message]) -> None:
         """Stand in for the cursor of a loop at an older sidecar."""
@@ -198,19 +206,14 @@ class Loops:
             seen=None if self._host.has_profile and not self._host.is_older else Seen(),
             sent={} if early is not None or is_first or has_start else dict(self._sent),
             held=[] if is_behind and not rereads else None,
+            owed=None if has_start else 0,
         )
         self._forget_ended()
         self.all.append(loop)
         if early and rereads:
-            early.is_open, loop.early = True, early
-            loop.kept_ids = {message.id for message, is_stored in early.kept if is_stored}
-            self._advance(loop, early)
-        elif early:
-            for message, is_stored in early.kept:
-                if not (is_behind and is_stored):
-                    self._give(loop, message, is_stored)
-        if early and (count := early.dropped_unstored if is_behind and not rereads else early.dropped):
-            self._emit("gap", Gap(None, count))
+            loop.owed, loop.spare = early.left + early.dropped - early.dropped_unstored, {}
+        if early:
+            self._give_early(loop, early)
         if self._is_over:
             self.end_loop(loop)
         return reader
@@ -241,15 +244,12 @@ class Loops:
             self._retract(entry)
         else:
             message = message_of(entry, self._host.id, self._position)
-        if self._early:
-            _note_early(self._early, entry, message)
+            is_permanent = entry.get("permanent", False)
+            self._may_lose |= is_stored and not is_permanent
+            if self._early:
+                self._early.keep(message, is_stored, is_permanent)
         for loop in self.all:
             if loop.filters:
-                continue
-            if loop.early:
-                self._pass_early(
-                    loop, loop.early, entry, message and replace(message, data=copy_of(message.data))
-                )
                 continue
             # A history that forgets nothing can keep the messages for a full loop, while other rooms go on.
             if is_stored and self.is_forever and loop.bytes > MAX_UNREAD_BYTES and not loop.is_behind:
@@ -259,6 +259,8 @@ class Loops:
             if message and not (loop.is_behind and is_stored):
                 own = message if loop is self.all[0] else replace(message, data=copy_of(message.data))
                 self._give(loop, own, is_stored)
+            elif message and loop.owed is not None:
+                loop.owed += 1
             self._meet(loop)
 
     def pass_direct(self, event: Json) -> bool:
@@ -274,13 +276,17 @@ class Loops:
         self.all = [one for one in self.all if one is not loop]
         self._stop(loop)
         self._release(loop)
-        self._end_early(loop, loop.early.left if loop.early and self._is_over else 0)
+        self._give_spare(loop)
+        if self._is_over:
+            self._gap(loop.lacks)
         if reader := loop.reader():
             reader.end(error)
 
     def end(self, error: Exception | None) -> None:
         """End all loops, and later ones at once."""
         self._is_over = True
+        if self._early:
+            self._early.end()
         for loop in self.all:
             self.end_loop(loop, error)
 
@@ -290,22 +296,48 @@ class Loops:
                 self.end_loop(loop)
 
     def _hear_own(self, loop: Loop, entry: Json) -> None:
-        before, loop.position = loop.position, entry["position"]
+        loop.position = entry["position"]
         if entry["kind"] == "retraction":
-            if not loop.early:  # The room's cursor has told of those.
-                self._retract(entry)
-        elif entry["message_id"] in loop.kept_ids:
-            pass
-        elif loop.early:
-            self._hear_early(loop, loop.early, entry, before)
-        elif loop.accepts(entry) if loop.accepts else entry["stored"] or loop.filters:
+            self._retract(entry)
+        elif not loop.filters:
+            self._hear_stored(loop, entry)
+        elif loop.accepts is None or loop.accepts(entry):
             self._give(loop, message_of(entry, self._host.id, loop.position), entry["stored"])
         self._meet(loop)
         if loop.is_behind and loop.bytes > MAX_UNREAD_BYTES and (entry["stored"] or not loop.filters):
             loop.is_paused = True
             self._stop(loop)
 
-    def _give(self, loop: Loop, message: Message, is_stored: bool, position: str | None = None) -> None:
+    def _hear_stored(self, loop: Loop, entry: Json) -> None:
+        """The room's cursor supplies what is not stored."""
+        name, spare = entry["message_id"], loop.spare or {}
+        if not entry["stored"] or (name in spare and spare[name] is None):
+            return
+        self._give(loop, message_of(entry, self._host.id, loop.position), is_stored=True)
+        if name in spare:
+            spare[name] = None
+        elif loop.owed is not None:
+            loop.owed -= 1
+            if loop.owed == 0:
+                self._give_spare(loop)
+
+    def _give_early(self, loop: Loop, early: Early) -> None:
+        for _, message, is_stored in early.take(self._retracted):
+            if not (loop.is_behind and is_stored):
+                self._give(loop, message, is_stored)
+            elif loop.spare is not None:
+                loop.spare[message.id] = message
+        self._gap(early.dropped_unstored if loop.is_behind else early.dropped)
+
+    def _give_spare(self, loop: Loop) -> None:
+        """While the loop lacks messages, whoever saves a position must not skip them."""
+        spare = loop.spare or {}
+        for name, message in spare.items():
+            if message:
+                self._give(loop, replace(message, position=loop.position) if loop.lacks else message, True)
+            spare[name] = None
+
+    def _give(self, loop: Loop, message: Message, is_stored: bool) -> None:
         is_sent = message.seq is not None and message.seq <= loop.sent.get(message.session, 0)
         if message.own and is_sent and not message.changed:
             return
@@ -323,7 +355,7 @@ class Loops:
             # A sidecar that fetches a message anew may have other edits and reactions for it.
             message = replace(message, changed=True)
         if loop.is_behind and not is_stored:  # Whoever saved the room's position would skip those between.
-            message = replace(message, position=position or loop.position)
+            message = replace(message, position=loop.position)
         if reader := loop.reader():
             reader.push(message)
 
@@ -331,13 +363,22 @@ class Loops:
         if loop.filters:
             return
         if loop.is_behind and loop.held is None and loop.position and loop.position == self._position:
+            if self._retracted and not self._may_lose:
+                loop.owed = (
+                    0  # The history gives neither a retracted message nor its edits, which is no loss.
+                )
             self._go_live(loop)
 
     def _go_live(self, loop: Loop) -> None:
-        self._end_early(loop, loop.early.left if loop.early and loop.early.is_exact else 0)
+        self._give_spare(loop)
+        self._gap(loop.lacks)
         loop.is_behind = loop.is_paused = False
-        loop.position, loop.kept_ids = self._position, set()
+        loop.position, loop.owed, loop.spare = self._position, 0, None
         self._stop(loop)
+
+    def _gap(self, count: int) -> None:
+        if count:
+            self._emit("gap", Gap(None, count))
 
     def _release(self, loop: Loop) -> None:
         held, loop.held = loop.held or [], None
@@ -357,62 +398,3 @@ class Loops:
             self._retracted[name] = self._emit("retracted", retracted)
             if len(self._retracted) > MAX_RETRACTED:
                 del self._retracted[next(iter(self._retracted))]
-
-    def _pass_early(self, loop: Loop, early: Early, entry: Json, message: Message | None) -> None:
-        """Put what comes while the first loop reads the history behind the early messages."""
-        is_stored = entry.get("stored", False)
-        # Unless the runs are exact, the loop's own cursor may have given this one already.
-        if early.is_exact or not message or not is_stored:
-            _note_early(early, entry, message)
-            if message and is_stored and not entry.get("permanent"):
-                loop.kept_ids.add(message.id)
-        if early.is_full:
-            self._end_early(loop)
-        else:
-            self._advance(loop, early)
-        self._meet(loop)
-
-    def _hear_early(self, loop: Loop, early: Early, entry: Json, before: str | None) -> None:
-        """Take a message of the first loop's own cursor, which was at ``before``."""
-        if not entry["stored"]:
-            return
-        if run := early.strike(entry):
-            self._give_kept(loop, early.take(run.place), before)
-        elif early.is_exact:  # This cursor has overtaken the room's.
-            self._give_kept(loop, early.take(inf), before)
-            loop.early = None
-        self._give(loop, message_of(entry, self._host.id, loop.position), is_stored=True)
-        if run:
-            self._advance(loop, early)
-
-    def _advance(self, loop: Loop, early: Early) -> None:
-        if early.is_exact:
-            self._give_kept(loop, early.take())
-        if early.runs:
-            return
-        if early.is_exact:
-            self._go_live(loop)
-        else:
-            self._end_early(loop)
-
-    def _give_kept(self, loop: Loop, kept: list[tuple[Message, bool]], position: str | None = None) -> None:
-        """Pass a ``position`` unless the loop has had all that came before these messages."""
-        for message, is_stored in kept:
-            placed = replace(message, position=position or message.position)
-            self._give(loop, placed, is_stored, placed.position)
-
-    def _end_early(self, loop: Loop, missed: int = 0) -> None:
-        if loop.early:
-            self._give_kept(loop, loop.early.take(inf), loop.position)
-        loop.early = None
-        if missed:
-            self._emit("gap", Gap(None, missed))
-
-
-def _note_early(early: Early, entry: Json, message: Message | None) -> None:
-    if message is None:
-        early.retract(entry)
-    elif entry.get("permanent"):
-        early.leave(entry, message.data)
-    else:
-        early.keep(message, entry.get("stored", False))

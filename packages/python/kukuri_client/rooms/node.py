@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import sys
+import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -15,6 +16,7 @@ from kukuri_client.names import tidy_name
 from kukuri_client.restarts import OnDown
 from kukuri_client.rooms.account import AccountState
 from kukuri_client.rooms.arrivals import Arrivals
+from kukuri_client.rooms.early import SharedBound
 from kukuri_client.rooms.group import GROUP_TYPES, create_group
 from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Cursor, Loop
@@ -47,6 +49,8 @@ ACCOUNT_TYPES = ["account.*", "topic.state"]  # The last tells of a room that ar
 MESSAGE_BYTES = 256 * 1024
 MAX_UNTOLD = 1024
 SETTLE_S = 0.5
+LONGEST_READING_S = 10.0  # Ours: how long an ending waits for a loop that reads from disk.
+STALLED_READING_S = 2.0  # Ours: enough for a busy sidecar to open a cursor.
 NO_CURSOR = 2**31 - 1
 PREFIX = "rooms "  # The names of our cursors begin with it.
 CLOSED = "this sidecar was closed"
@@ -69,6 +73,7 @@ class NodeState:
         self.has_profile = has_profile
         self.is_older = False  # The sidecar has no cursors.
         self.unfollows: deque[Cursor] = deque()
+        self.early_bound = SharedBound()
         self.on_progress: list[Listener] = []
         self.switch = Switch(self.tell)
         self.account = AccountState(self)
@@ -122,8 +127,18 @@ class NodeState:
             room.requests.abort_all()
 
     def settle(self, *rooms: RoomState) -> Steps[None]:
-        """Wait briefly for the entries of the last own messages, so that the end does not overtake them."""
-        yield Until(lambda: all(room.loops.is_settled for room in rooms or self._rooms.values()), SETTLE_S)
+        """Keep the end from overtaking loops that read from disk and advance, and the last own messages."""
+        all_loops, began = [room.loops for room in rooms or self._rooms.values()], time.monotonic()
+        before: list[object] = []
+
+        def reading() -> list[object]:
+            return [one for loops in all_loops for one in loops.reading]
+
+        while (before := reading()) and (left_s := began + LONGEST_READING_S - time.monotonic()) > 0:
+            if not (yield Until(lambda: reading() != before, min(left_s, STALLED_READING_S))):
+                break
+        left_s = max(0.0, began + SETTLE_S - time.monotonic())
+        yield Until(lambda: all(loops.is_settled for loops in all_loops), left_s)
 
     def close(self, error: Exception | None = None) -> None:
         """End every room's loops."""
@@ -137,6 +152,12 @@ class NodeState:
     def tell(self, listener: Listener, value: object) -> None:
         """Call a listener soon, outside the steps of the caller."""
         self._untold.append(Tell(listener, value))
+
+    def tell_last_gaps(self) -> Steps[None]:
+        """Let a loop that ends after ``close`` tell what it has missed, as ``_tell`` has ended by then."""
+        while self._is_closed and self._untold:
+            if isinstance((told := self._untold.popleft()).value, Gap):
+                yield from _call_listener(told)
 
     def join(self, which: str, options: JoinOptions) -> Steps[RoomState]:
         """Join a room by its name or an invitation."""
@@ -417,10 +438,7 @@ class NodeState:
 
     def _tell(self) -> Steps[None]:
         while (yield Until(lambda: self._untold or self._is_closed)) and not self._is_closed:
-            try:
-                yield self._untold.popleft()
-            except Exception:
-                LOG.exception("a listener of a room has failed")
+            yield from _call_listener(self._untold.popleft())
 
     def _catch_up(self) -> Steps[None]:
         """Make up for events that were lost, begin and end the cursors of loops, and follow the account."""
@@ -515,6 +533,13 @@ def tell_down(on_down: OnDown, reason: Exception, pause_s: float) -> Steps[None]
         yield Tell(lambda _: on_down(reason, pause_s), None)
     except Exception:
         LOG.exception("on_down has failed")
+
+
+def _call_listener(told: Tell) -> Steps[None]:
+    try:
+        yield told
+    except Exception:
+        LOG.exception("a listener of a room has failed")
 
 
 def _check_remembered(options: JoinOptions) -> None:

@@ -27,6 +27,7 @@ class Reader:
         self._queue: deque[Message] = deque()
         self._retracted = retracted
         self.passes: Callable[[Message], bool] = lambda _: True
+        self.at_end: Callable[[], Steps[None]] | None = None
 
     def push(self, message: Message) -> None:
         """Queue a message."""
@@ -60,6 +61,8 @@ class Reader:
         began, left_s = time.monotonic(), timeout_s
         while (yield Until(lambda: self._queue or self.has_ended, left_s)):
             if not self._queue:
+                if self.at_end:
+                    yield from self.at_end()
                 if self.error:
                     raise self.error
                 return None

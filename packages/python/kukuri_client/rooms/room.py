@@ -77,6 +77,9 @@ class Node(Host, StreamsNode, Protocol):
     def tell(self, listener: Listener, value: object) -> None:
         """Call a listener soon, outside these steps."""
 
+    def tell_last_gaps(self) -> Steps[None]:
+        """After ``close``, call the listeners that have yet to hear of a gap."""
+
     def current_run(self) -> Steps[int]:
         """Wait for a process, and return what tells it from the others."""
 
@@ -151,7 +154,7 @@ class RoomState:
     def messages(self, past: bool, after: str | None, filters: Json) -> Reader:
         """Begin a loop."""
         reader = self.loops.open(past, after, filters)
-        reader.passes = self.checks.passes
+        reader.passes, reader.at_end = self.checks.passes, self._node.tell_last_gaps
         return reader
 
     def set_me(self, me: Mapping[str, Any]) -> Steps[None]:
