@@ -214,3 +214,60 @@ async def test_200_small_files_of_an_absent_friend_take_under_ten_seconds(town):
     await fetch(new, old, topic)
     assert town.now - began < 10
     assert len(new.sidecar.node.blobs.transfers.store.held) == 200
+
+
+def damage(path, at=0):
+    """Change a byte as a failing disk does, which leaves the size and the date."""
+    before, data = path.stat(), bytearray(path.read_bytes())
+    data[at] ^= 1
+    with path.open("r+b") as file:
+        file.write(data)
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+@pytest.mark.parametrize("friend_has_it", [False, True])
+@pytest.mark.parametrize("at", [0, -1])
+@in_town
+async def test_a_damaged_file_comes_from_a_friend_or_is_named(town, friend_has_it, at):
+    old, new, topic, _ = await diary(town)
+    ben, _ = await befriend(town, old, topic)
+    ticket = await add(old, topic, data := town.rng.randbytes(40_000))
+    await say(old, topic, f"{ticket} {(intact := await add(old, topic, b'intact'))}")
+    if friend_has_it:
+        await read(ben, topic, ticket)
+    damage(old.sidecar.node.blobs.transfers.store.data_file(blake3(data).digest()), at)
+    await link(old, new)
+    await sleep(10)
+    result = await fetch(new, old, topic, None if friend_has_it else "can no longer read")
+    assert [one["ticket"] for one in result["unreadable"]] == ([] if friend_has_it else [ticket])
+    await gather(old.kill(), ben.kill())
+    assert await read(new, topic, intact) == b"intact"
+    assert not friend_has_it or await read(new, topic, ticket) == data
+
+
+@pytest.mark.parametrize("friend_has", ["nothing", "the folder", "the file"])
+@in_town
+async def test_a_damaged_file_of_a_folder_comes_from_a_friend_or_is_named(town, friend_has):
+    old, new, topic, _ = await diary(town)
+    ben, _ = await befriend(town, old, topic)
+    (folder := town.new_folder() / "trip").mkdir()
+    files = {name: name.encode() * 9000 for name in ("a.txt", "b.txt", "c.txt")}
+    for name, data in files.items():
+        (folder / name).write_bytes(data)
+    await say(old, topic, ticket := (await old.call("blob.add", topic_id=topic, path=str(folder)))["ticket"])
+    if friend_has == "the folder":
+        await ben.call("blob.get", topic_id=topic, ticket=ticket, path=str(town.new_folder() / "bens"))
+    elif friend_has == "the file":
+        await add(ben, topic, files["b.txt"])
+    damage(folder / "b.txt")
+    await link(old, new)
+    await sleep(10)
+    result = await fetch(new, old, topic, "can no longer read" if friend_has == "nothing" else None)
+    await gather(old.kill(), ben.kill())
+    if friend_has == "nothing":
+        (lost,) = result["unreadable"]
+        assert (lost["ticket"], lost["name"]) == (ticket, "trip/b.txt")
+        ticket = lost["rest"]["ticket"]
+        del files["b.txt"]
+    got = await new.call("blob.get", topic_id=topic, ticket=ticket, path=str(town.new_folder() / "copy"))
+    assert {one.name: one.read_bytes() for one in Path(got["path"]).iterdir()} == files  # noqa: ASYNC240

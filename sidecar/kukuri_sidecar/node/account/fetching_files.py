@@ -11,7 +11,7 @@ import anyio
 from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import MAX_BLOB_BYTES
-from kukuri_sidecar.errors import DecodeError, SidecarError
+from kukuri_sidecar.errors import BlobCorrupt, DecodeError, SidecarError, SourceChanged
 from kukuri_sidecar.node.account.giving import FILES_AT_ONCE, PATIENCE_S
 from kukuri_sidecar.node.account.holdings import split_hashes
 from kukuri_sidecar.node.account.inventory import Inventory
@@ -133,45 +133,59 @@ class FileFetch:
             is_collection=names_collection(ticket),
             lock=lock,
         )
-        if holding != Holding.UNREADABLE:
+        if holding not in (Holding.READABLE, Holding.UNREADABLE):
             await self._get(wanted)
-        elif not await self._rescue(wanted):
-            if wanted.is_collection and not self._is_lost(blob_hash):
-                await self._fetch_rest(ticket, replace(wanted, is_collection=False))
-            else:
-                self._give_up(ticket)
+        elif not await self._obtain(wanted):
+            if wanted.is_collection:
+                return await self._fetch_rest(ticket, wanted)
+            self._give_up(ticket)
             return False
         return True
 
-    async def _rescue(self, wanted: Wanted) -> bool:
-        """Return whether we, a keeper or a member who is at hand have what the device cannot read."""
+    async def _obtain(self, wanted: Wanted) -> Path | None:
+        """Fetch what the device has held. Return None if its copy is lost or damaged, and nobody helps."""
+        if not self._is_lost(wanted.hash, is_collection=wanted.is_collection):
+            try:
+                return await self._get(wanted)
+            except (BlobCorrupt, SourceChanged) as error:
+                # A keeper's false data or a wrong key says nothing of the device's copy.
+                if "providers" not in error.details:
+                    raise
+        return await self._rescue(wanted)
+
+    async def _rescue(self, wanted: Wanted) -> Path | None:
+        """Return what the device cannot read, if we, a keeper or a member who is at hand have it."""
         others = [PeerHint(one, (), ()) for one in self._topic.join.neighbors if one != self._device]
         try:
-            await self._get(replace(wanted, peers=others))
+            return await self._get(replace(wanted, peers=others))
         except SidecarError:
-            return False
-        return True
+            return None
 
-    async def _fetch_rest(self, ticket: str, single: Wanted) -> None:
-        """Fetch a folder's readable files one by one, and make a new folder of them."""
+    async def _fetch_rest(self, ticket: str, folder: Wanted) -> bool:
+        """Fetch a folder's files one by one. Return whether all have come; if not, make a new folder."""
+        single = replace(folder, is_collection=False)
         hashes = split_hashes(await self._read(replace(single, max_bytes=MAX_HASHES_BYTES)))
-        if not hashes or self._is_lost(hashes[0]):
-            return self._give_up(ticket)
-        listed = await self._read(replace(single, hash=hashes[0], max_bytes=MAX_NAMES_BYTES))
+        listed = hashes and await self._read(replace(single, hash=hashes[0], max_bytes=MAX_NAMES_BYTES))
+        if not listed:
+            self._give_up(ticket)
+            return False
         files = dict(zip(decode_names(listed, len(hashes) - 1), hashes[1:], strict=True))
-        lost: list[str | None] = [name for name, one in files.items() if self._is_lost(one)]
-        kept = {name: one for name, one in files.items() if not self._is_lost(one)}
         sizes: dict[BlobHash, int] = {}
 
         async def fetch(one: BlobHash) -> None:
-            sizes[one] = (await anyio.Path(await self._get(replace(single, hash=one))).stat()).st_size
+            if path := await self._obtain(replace(single, hash=one)):
+                sizes[one] = (await anyio.Path(path).stat()).st_size
 
-        await self._each(dict.fromkeys(kept.values()), fetch)
+        # Thousands may be lost, and the others have just been asked for the whole folder.
+        await self._each((one for one in dict.fromkeys(files.values()) if not self._is_lost(one)), fetch)
+        kept = {name: one for name, one in files.items() if one in sizes}
+        if len(kept) == len(files):
+            await self._get(replace(folder, peers=()))  # This puts them together.
+            return True
         rest = await self._add_folder(kept, sizes) if kept and not self.failure else None
-        self.unreadable += [
-            Unreadable(self._topic.topic_id.hex(), ticket, name, rest) for name in lost or [None]
-        ]
-        return None
+        topic_id = self._topic.topic_id.hex()
+        self.unreadable += [Unreadable(topic_id, ticket, name, rest) for name in files if name not in kept]
+        return False
 
     async def _add_folder(self, files: dict[str, BlobHash], sizes: dict[BlobHash, int]) -> Rest:
         """Return a folder whose files we hold. `blob.get` puts it together."""
@@ -186,11 +200,12 @@ class FileFetch:
         name = self._ours.shared_as.get(ticket)
         self.unreadable.append(Unreadable(self._topic.topic_id.hex(), ticket, name))
 
-    def _is_lost(self, blob_hash: BlobHash) -> bool:
-        return self._list.of(name_of(blob_hash, is_collection=False)) == Holding.UNREADABLE
+    def _is_lost(self, blob_hash: BlobHash, *, is_collection: bool = False) -> bool:
+        return self._list.of(name_of(blob_hash, is_collection=is_collection)) == Holding.UNREADABLE
 
     async def _read(self, wanted: Wanted) -> bytes:
-        return await anyio.Path(await self._get(wanted)).read_bytes()
+        """Return no bytes for a blob that is lost."""
+        return await anyio.Path(path).read_bytes() if (path := await self._obtain(wanted)) else b""
 
     async def _get(self, wanted: Wanted) -> Path:
         async with self._places:
