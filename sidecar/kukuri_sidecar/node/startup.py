@@ -83,7 +83,11 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     """
     harden()
     settings = Settings(
-        bundle=options.bundle, host=options.config, profile=profile, defaults=options.defaults
+        bundle=options.bundle,
+        host=options.config,
+        profile=profile,
+        defaults=options.defaults,
+        is_server=options.is_server,
     )
     config, warnings = settings.effective.config, list(settings.warnings)
     if not options.is_server:  # A server is meant to be found, and usually bound to its public address.

@@ -18,7 +18,7 @@ OPEN, OTHER = b"a" * SEALED_NAME_BYTES, b"b" * SEALED_NAME_BYTES
 
 
 async def test_an_open_file_keeps_no_other_and_goes_later(tmp_path, monkeypatch):
-    shelf, unlink = SealedShelf(None, tmp_path), Path.unlink
+    shelf, unlink = SealedShelf(None, tmp_path, None), Path.unlink
     shelf.path(TOPIC, OPEN).parent.mkdir()
     for name in (OPEN, OTHER):
         shelf.path(TOPIC, name).touch()

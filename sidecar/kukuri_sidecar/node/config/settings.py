@@ -48,12 +48,13 @@ class Settings:
         host: Layer,
         profile: Profile | None,
         defaults: Layer | None = None,
+        is_server: bool = False,
     ) -> None:
         """Merge the given layers with the profile's configuration file and the environment variables.
 
         Raises InvalidConfig or StorageError.
         """
-        self._profile = profile
+        self._profile, self._is_server = profile, is_server
         sources = load(bundle, profile.path if profile else None)
         sources["host"].values.update(host)
         if defaults:
@@ -61,7 +62,7 @@ class Settings:
         self.warnings = [warning for source in sources.values() for warning in source.warnings]
         self._layers: dict[str, Layer] = {name: source.values for name, source in sources.items()}
         self.effective = merge(sources)
-        self.warnings += keeper_warnings(self.effective.config)
+        self.warnings += keeper_warnings(self.effective.config, is_server=is_server)
         self._host_at_start = self._layers["host"]
 
     @property
@@ -118,7 +119,9 @@ class Settings:
 
     def keeper_warnings(self, change: ConfigChange) -> tuple[str, ...]:
         """Say what the lists of keepers cannot do, if ``change`` touches them."""
-        return keeper_warnings(change.effective.config) if KEEPER_FIELDS & change.patch.keys() else ()
+        if not KEEPER_FIELDS & change.patch.keys():
+            return ()
+        return keeper_warnings(change.effective.config, is_server=self._is_server)
 
     def exposure_warnings(self, change: ConfigChange) -> tuple[str, ...]:
         """Say what the settings do not hide, if that is new or ``change`` names the field."""

@@ -49,6 +49,10 @@ LAST_OF_OWNER = (
     "key, which only a saved export or an account brings back"
 )
 ENDS_INVITATIONS = "this ends open invitations or links, so send new ones to those who have yet to join: {}"
+KEEPERS_FILES = (
+    "files that only this keeper holds can no longer be fetched after its removal: before it, fetch those "
+    "that you need, or have the operator of a keeper that stays copy them"
+)
 NAMED_INVITATIONS = 10  # Ours: a note must stay readable, so it only counts further ones.
 
 

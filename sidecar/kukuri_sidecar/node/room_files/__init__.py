@@ -8,4 +8,5 @@
 - ``freeing.py`` deletes a member's files that nothing names, which ``tracker.py`` notes in ``mentions.py``.
 - ``questions.py`` and ``answers.py`` are the two sides of the protocol for sealed files, and
   ``from_keeper.py`` lets ``blob.get`` use it.
+- ``at_risk.py`` says whether the removal of a keeper may lose files.
 """

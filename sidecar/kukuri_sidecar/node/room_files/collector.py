@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 from functools import partial
 from math import inf
 
@@ -65,6 +66,7 @@ class Collector:
 
     async def _dispatch(self, tasks: TaskGroup) -> None:
         index, topic = self._site.index, self._topic
+        keepers: Sequence[EndpointId] = ()
         while True:
             await anyio.sleep_until(self._paused_until)
             self._news, newcomers, self._newcomers = anyio.Event(), self._newcomers, {}
@@ -74,10 +76,14 @@ class Collector:
                 is_tight = space.shortage(self.quota.size_bytes) > 0
                 self._refit_at = anyio.current_time() + DISK_POLL_S if is_tight else inf
                 await remove(self._site, await index.run(index.fit, topic.topic_id, self.quota, space))
+            known, keepers = keepers, self._site.named_keepers(topic)
+            if any(one in newcomers or one not in known for one in keepers):
+                await index.run(index.hurry_all, topic.topic_id)
             for peer in newcomers:
                 await index.run(index.hurry, topic.topic_id, peer)
             file, wait_ms = None, None
-            if topic.join.neighbors and self.quota.size_bytes and len(self._running) < PARALLEL_AUTHORS:
+            has_source = topic.join.neighbors or keepers
+            if has_source and self.quota.size_bytes and len(self._running) < PARALLEL_AUTHORS:
                 file, wait_ms = await index.run(index.next_wanted, topic.topic_id, list(self._running))
             if file:
                 self._running[file] = None

@@ -57,6 +57,7 @@ COMMIT;
 """
 _LARGEST_INTEGER = (1 << 63) - 1
 _IS_BEGUN = f"status = {Status.WANTED} AND size NOT NULL"  # A part of the file may be on the disk.
+_IS_MISSING = f"status IN ({Status.WANTED}, {FETCHING})"
 _TRASHED = "trash CROSS JOIN files ON topic = room AND files.name = trash.name"
 _AT_LOAD = (
     f"UPDATE files SET status = {Status.WANTED} WHERE status = {FETCHING}",
@@ -101,6 +102,8 @@ class Index:
     def __init__(self, disk: Disk, wall_ms: WallMs) -> None:
         self.trash = Trash(self._sql, wall_ms)
         self.apart: set[bytes] = set()  # The topics that have no part in a shared quota.
+        # The files that all topics still want, as of the last flush. None until somebody needs the figure.
+        self.wanted: int | None = None
         self._disk = disk
         self._file = SqliteFile(disk.writer, INDEX_FILE, _SCHEMA)
         self._wall_ms = wall_ms
@@ -118,6 +121,9 @@ class Index:
 
     async def flush(self) -> None:
         """Put the changes on the disk itself, and take deleted tickets off it."""
+        if self._disk.profile and self.wanted is not None:
+            with suppress(StorageError):
+                self.wanted = await self._disk.writer.call(self._transact, self._count_wanted, ())
         if self._disk.profile and self._file.is_dirty:
             with suppress(*ERRORS):  # It is tried again.
                 await self._disk.writer.call(self._file.checkpoint)
@@ -294,6 +300,10 @@ class Index:
         self._sql(
             f"UPDATE files SET due = 0 WHERE {wanted} AND (author = ?2 OR rowid IN ({newest}))", topic, peer
         )
+
+    def hurry_all(self, topic: TopicId) -> None:
+        """Make all files due, as another keeper may have any of them."""
+        self._sql(f"UPDATE files SET due = 0 WHERE status = {Status.WANTED} AND topic = ? AND due", topic)
 
     def admit(self, topic: TopicId, name: bytes, size: int, quota: Quota, space: Space = UNLIMITED) -> bool:
         """Return whether a file is worth fetching, or else drop it. Raises DiskFull if it must wait."""
@@ -524,6 +534,9 @@ class Index:
             "UPDATE files SET status = ?, due = 0 WHERE topic = ? AND name = ?", int(status), topic, name
         )
 
+    def _count_wanted(self) -> int:
+        return int(self._value(f"SELECT count(*) FROM files WHERE {_IS_MISSING}"))
+
     def _next_seq(self) -> int:
         self._seq = max(self._seq + 1, 1000 * self._wall_ms())
         return self._seq
@@ -564,6 +577,12 @@ def cached_bytes(sql: sqlite3.Connection) -> dict[TopicId, int]:
     size = f"total(size * (status = {Status.HELD} AND length(name) = {NAME_BYTES}))"
     rows = sql.execute(f"SELECT topic, {size} FROM files GROUP BY 1")
     return {TopicId(topic): int(total) for topic, total in rows}
+
+
+def wanted_files(sql: sqlite3.Connection) -> dict[TopicId, int]:
+    """Return how many files each topic still wants, leaving out those that want none."""
+    rows = sql.execute(f"SELECT topic, count(*) FROM files WHERE {_IS_MISSING} GROUP BY 1")
+    return {TopicId(topic): count for topic, count in rows}
 
 
 def _scope(quota: Quota) -> str:

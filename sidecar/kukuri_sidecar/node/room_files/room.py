@@ -81,6 +81,10 @@ class Room:
         self._has_quota.set()
         self._collector.wake()
 
+    def keepers_changed(self) -> None:
+        """Try the missing files again if there is a further keeper to ask."""
+        self._collector.wake()
+
     def neighbor_up(self, peer: EndpointId) -> None:
         """Try the missing files again; a keeper also says what it is, and asks for references."""
         self._collector.wake(peer if self._has_quota.is_set() else None)

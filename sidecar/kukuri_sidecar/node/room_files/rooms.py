@@ -12,6 +12,7 @@ from anyio.abc import TaskGroup
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.blobs.wanted import Got, Wanted
+from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -30,6 +31,7 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
 from kukuri_sidecar.wire.room_files import SEALED_NAME_BYTES, Ask, Sealing, Status, decode_frame, topic_hint
+from kukuri_sidecar.wire.ticket import parse_peer
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.room_files.freeing import Freeing
@@ -61,7 +63,7 @@ class Rooms:
         self.peers, self.blobs, self.groups = owner.peers, owner.blobs, owner.groups
         self.index = Index(owner.history.disk, owner.context.wall_ms)
         self.cache = CacheShelf(owner.blobs, self.get)
-        self.sealed = SealedShelf(owner.peers, folder and folder / SEALED_FOLDER)
+        self.sealed = SealedShelf(owner.peers, folder and folder / SEALED_FOLDER, self.named_keepers)
         self.answers = Answers(self)
         self.open: dict[TopicId, Room] = {}
         self.freeing: Freeing | None = None
@@ -71,6 +73,15 @@ class Rooms:
         self._keepers: dict[TopicId, dict[EndpointId, None]] = {}
         self._hints: dict[bytes, Topic] | None = None
         self._changed: dict[TopicId, None] = {}
+        self._named: list[EndpointId] = []
+        self.configure(owner.context.config)
+
+    def configure(self, config: Config) -> None:
+        """Follow the lists of keepers."""
+        ids = dict.fromkeys(parse_peer(one).endpoint_id for one in (*config.former_keepers, *config.keepers))
+        before, self._named = self._named, [one for one in ids if one != self.peers.own_id]
+        for room in self.open.values() if self._named != before else ():
+            room.keepers_changed()
 
     def by_hint(self, hint: bytes) -> Topic | None:
         """Return the joined topic with this ``topic_hint``."""
@@ -82,6 +93,13 @@ class Rooms:
         """Return whether we keep a topic's files for its members."""
         is_blind = topic.access.name == "keeper"
         return self._owner.keeper_bytes is not None or bool(is_blind and topic.settings.mirror_bytes)
+
+    def named_keepers(self, topic: Topic) -> Sequence[EndpointId]:
+        """Return the keepers of a group that our configuration names too, as anybody can write a log."""
+        membership = self.groups.open.get(topic.topic_id) if topic.access.name == "keeper" else None
+        if membership is None or not membership.group.is_in:
+            return ()
+        return [one for one in self._named if one in membership.people.keepers]
 
     async def unforwarded(self, topic: Topic, names: list[bytes]) -> list[bytes]:
         """Leave out the files that only ``topic`` holds for a reference of ours in another room."""
@@ -101,6 +119,8 @@ class Rooms:
             self._hints[topic_hint(topic.topic_id, topic.keys)] = topic
         shared, own = self._owner.keeper_bytes, topic.settings.mirror_bytes
         if shared is not None or own is not None:
+            if self.index.wanted is None and self.is_keeper(topic):
+                self.index.wanted = 0
             room = self._room(topic)
             room.limit(Quota(shared or 0, True) if own is None else Quota(own, False))
             for peer in topic.join.neighbors:

@@ -13,6 +13,7 @@ from anyio.abc import TaskGroup, TaskStatus
 from kukuri_sidecar.errors import ModeMismatch, SidecarError, StorageError
 from kukuri_sidecar.node.blobs.blobs import FOLDER, Blobs
 from kukuri_sidecar.node.blobs.constants import HAS_PRIVATE
+from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.link import Link
@@ -75,6 +76,16 @@ class RoomFiles(Service, StreamHandler):
             self.history.disk.on_change_in.connect(self.active.changed)
             self.blobs.on_available.connect(self._obtained)
         return self.active
+
+    @property
+    def wanted_count(self) -> int:
+        """How many files a keeper knows of and has yet to fetch. It lags by a second, and reads no disk."""
+        return (self.active.index.wanted or 0) if self.active else 0
+
+    def configure(self, config: Config) -> None:
+        """Follow the lists of keepers."""
+        if self.active:
+            self.active.configure(config)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Hold the tasks of all rooms until cancelled."""

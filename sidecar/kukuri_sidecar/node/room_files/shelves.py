@@ -6,7 +6,7 @@ import os
 import re
 import shutil
 import tempfile
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -38,7 +38,7 @@ from kukuri_sidecar.node.topics.admission import is_entitled
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket
-from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, TopicId
+from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
 from kukuri_sidecar.wire.room_files import (
     SEAL_BYTES,
     SEALED_NAME_BYTES,
@@ -72,6 +72,9 @@ class Site(Protocol):
 
     def is_keeper(self, topic: Topic) -> bool:
         """Return whether we keep a topic's files for its members."""
+
+    def named_keepers(self, topic: Topic) -> Sequence[EndpointId]:
+        """Return the other keepers that we may ask for a group's files."""
 
     async def unforwarded(self, topic: Topic, names: list[bytes]) -> list[bytes]:
         """Leave out the files that only ``topic`` holds for a reference of ours in another room."""
@@ -143,8 +146,11 @@ class CacheShelf:
 class SealedShelf:
     """Files of private topics as a keeper gets them. Without a ``folder`` they last as long as the node."""
 
-    def __init__(self, peers: PeerPool, folder: Path | None) -> None:
+    def __init__(
+        self, peers: PeerPool, folder: Path | None, keepers: Callable[[Topic], Sequence[EndpointId]]
+    ) -> None:
         self._peers = peers
+        self._keepers = keepers
         self._folder = folder
         self._is_temporary = folder is None
         self._postponed: dict[Path, None] = {}
@@ -188,15 +194,18 @@ class SealedShelf:
         return await to_thread.run_sync(space_at, self._folder or Path(tempfile.gettempdir()), present)
 
     async def fetch(self, topic: Topic, file: File, admit: Admit) -> int | None:
-        """Return the size of the stored file, if it is admitted. We cannot verify it, so we ask no keeper."""
+        """Return the size of the stored file, if it is admitted. We cannot verify it, so keepers are last."""
         path = self.path(topic.topic_id, file.name)
         members = [peer for peer in topic.join.neighbors if topic.roles.get(peer) == "member"]
         is_near = self._peers.connection(file.author) is not None
         absent = () if topic.is_passive else [file.author]
-        for peer in dict.fromkeys([*([file.author] if is_near else ()), *members, *absent]):
+        keepers = self._keepers(topic)
+        for peer in dict.fromkeys([*([file.author] if is_near else ()), *members, *absent, *keepers]):
             if self._peers.absences.is_paused(peer) or not is_entitled(topic, peer, with_keepers=True):
                 continue
-            resume = await to_thread.run_sync(_resume_of, path.with_suffix(INTERRUPTED))
+            resume = None
+            if peer not in keepers:  # A keeper cannot check that our part stems from the same file.
+                resume = await to_thread.run_sync(_resume_of, path.with_suffix(INTERRUPTED))
             try:
                 async with asking(
                     self._peers, topic, peer, file.name, wants_data=True, resume=resume
@@ -209,9 +218,12 @@ class SealedShelf:
                     return answer.size
             except (DiskFull, FileError):
                 raise
+            except TransferStalled:
+                if peer in keepers:  # If it was away at our admission, it refuses us until it has our log.
+                    self._peers.want(peer)
             except SidecarError:
                 continue
-        raise UnknownBlob("no member that is online has the file", providers={})
+        raise UnknownBlob("nobody who is online has the file", providers={})
 
     async def remove(self, topic_id: TopicId, name: bytes) -> None:
         """Delete a file, or what has arrived of it."""

@@ -30,6 +30,7 @@ HELP = {
     "groups_full": "Enrolled groups whose messages or state have filled their part of the quota.",
     "devices": "Connected devices.",
     "devices_limit": "The most devices that can be connected.",
+    "files_wanted": "Files that members have named, and that the keeper has yet to fetch.",
     "used_bytes": "The space that the enrolled groups take.",
     "limit_bytes": "The used space from which no new groups are taken.",
     "forwarded_total": "Messages that the relay has forwarded.",
