@@ -26,7 +26,6 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.replication.service import Replication
 from kukuri_sidecar.node.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistorySender
 from kukuri_sidecar.node.service import Fill, NodeContext
-from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import TopicSettings
@@ -63,7 +62,6 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         self.states: Mapping[TopicId, HiddenState] = {}
         self.turn = Turns(context.timer_queue)
         self._profile = disk.profile
-        self._former_devices: tuple[bytes, ...] | None = None
 
     @property
     def is_nearly_full(self) -> bool:
@@ -131,8 +129,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
     ) -> tuple[HistoryStore, Saver | None] | None:
         if settings.history is None:
             return None
-        if self._former_devices is None:
-            await anyio.to_thread.run_sync(self._prepare)
+        await self._prepare(_import_modules)
         from kukuri_sidecar.node.history.ledger import SCHEMA
         from kukuri_sidecar.node.history.saver import HistorySaver
         from kukuri_sidecar.node.history.store import HistoryStore
@@ -141,11 +138,6 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         database = Database(self.disk.writer, file_name(topic.topic_id, topic.keys is not None), SCHEMA)
         store = HistoryStore(database, self._within_memory(settings.history), self._context.wall_ms)
         return store, HistorySaver(self._profile, store) if self._profile else None
-
-    def _prepare(self) -> None:
-        _import_modules()
-        keys = identity.former_keys(self._profile) if self._profile else ()
-        self._former_devices = tuple(one.endpoint_id for one in keys)
 
     def _within_memory(self, limits: HistoryLimits) -> HistoryLimits:
         """Return the limits that this node can keep: without a profile, a history is in memory."""

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from math import inf
 from typing import TYPE_CHECKING, Any, Protocol
+
+import anyio
 
 from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.node.topics.leaving import hand_over
@@ -17,6 +20,9 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.replication.local_copy import LocalCopy
     from kukuri_sidecar.node.replication.saver import Saver
     from kukuri_sidecar.node.replication.sql_store import SqlStore
+
+PREVIEW_S = 2.0  # Ours: a user waits for the dialog that shows the note.
+POLL_S = 0.05
 
 
 class Owner(Protocol):
@@ -88,13 +94,21 @@ class CopyPart(Part):
         await copy.settle()
         return await hand_over(self.topic, copy.exchange, copy.wake) and copy.is_whole
 
-    def could_hand_over(self) -> bool:
-        """Return whether we have written nothing, or have a neighbour to take it."""
+    async def would_hand_over(self) -> bool:
+        """Wait briefly for what is unsent. That only hurries a comparison that runs anyway."""
         if (copy := self._copy) is None:
             return True
-        has_taker = bool(copy.exchange.partners) and self.topic.is_open and self.topic.access.is_admitted
-        own_id = self.topic.context.secret.endpoint_id
-        return copy.is_whole and (has_taker or not copy.exchange.may_have_written(own_id))
+        with anyio.move_on_after(PREVIEW_S):
+            while copy.is_whole:
+                now, is_in = anyio.current_time(), self.topic.is_open and self.topic.access.is_admitted
+                if not is_in or copy.exchange.handover_moved_at(now, now) == -inf:
+                    # A leave wants a fresh proof, so it then also warns of what was sent earlier.
+                    return not (copy.is_writing or copy.exchange.may_have_written()) and copy.is_whole
+                if not await copy.unsent.exists():
+                    return True
+                copy.unsent.hurry()
+                await anyio.sleep(POLL_S)
+        return False
 
     def close(self) -> None:
         """End the exchanges. The copy of a paused topic stays open."""

@@ -9,15 +9,15 @@ from typing import Protocol
 import anyio
 
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.proto.history.exchange import REPEAT_S, HistoryExchange, HistoryMessage
+from kukuri_sidecar.proto.history.exchange import REFRESH_S, REPEAT_S, HistoryExchange, HistoryMessage
 from kukuri_sidecar.proto.history.handover import LOOK_AGAIN_S, Handover, Lack
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import Outline, Survey
 
 QUIET_S = 2.0  # Unless the host waits, one comparison covers the writes of this long.
 NEXT_PEER_S = 0.5  # One neighbour's answer is enough, so each further one is asked this much later.
-# A neighbour with lower limits may never take an entry. So after the first of these times, we ask it only
-# for the second after it has fetched or offered something.
+# A neighbour with lower limits may never take an entry. So after the first of these times, we ask it ever
+# more rarely, except for the second after it has fetched or offered something.
 EAGER_S, STIRRED_S = 20.0, 5.0
 STEP_ROWS, STEP_S = 256, 0.002
 MAX_COMPARED = 16_384  # One comparison holds about this many positions in memory.
@@ -126,7 +126,7 @@ class Unsent:
             self._book(0.0)
             return True
         if handover and not isinstance(message, Outline | Survey):
-            if not self._may_ask(peer, now):
+            if not self._is_eager(peer, now):
                 self._book(REPEAT_S)
             self._stirred_at[peer] = now
         return False
@@ -136,7 +136,7 @@ class Unsent:
         self._sent, self._steps, self._handovers = 0, None, {}
         self._copy.save_sent(0)
 
-    def _may_ask(self, peer: EndpointId, now: float) -> bool:
+    def _is_eager(self, peer: EndpointId, now: float) -> bool:
         stirred_until = self._stirred_at.get(peer, -inf) + STIRRED_S
         return now < max(self._awaited_until, self._began_at + EAGER_S, stirred_until)
 
@@ -182,7 +182,8 @@ class Unsent:
     def _compare(self, positions: set[bytes], until: int) -> Iterator[float]:
         """Go on until one neighbour has shown those of these entries that we still have."""
         exchange, bounds = self._copy.exchange, (min(positions), max(positions) + b"\0")
-        self._began_at, stepped_at = anyio.current_time(), dict[EndpointId, float]()
+        self._began_at = first_at = anyio.current_time()
+        stepped_at: dict[EndpointId, float] = {}
         kinds = tuple(kind for kind in exchange.KINDS if exchange.store.rows(kind, *bounds, 1))
 
         def begin() -> Handover:
@@ -202,10 +203,13 @@ class Unsent:
             for rank, (peer, handover) in enumerate(self._handovers.items()):
                 if handover.is_done:
                     return
-                if handover.repeats and not self._may_ask(peer, now):
-                    continue
-                wait_s = min(wait_s, pause_s)
                 due_at = max(handover.due_at, stepped_at[peer] + pause_s * handover.repeats)
+                if handover.repeats and not self._is_eager(peer, now):  # Its disk may recover without a word.
+                    lacked_s = stepped_at[peer] - max(first_at, exchange.partners[peer].came_at)
+                    due_at = max(due_at, stepped_at[peer] + min(lacked_s / 4, REFRESH_S))
+                    wait_s = min(wait_s, max(pause_s, due_at - now))
+                else:
+                    wait_s = min(wait_s, pause_s)
                 if (
                     now >= due_at
                     and age_s >= rank * NEXT_PEER_S

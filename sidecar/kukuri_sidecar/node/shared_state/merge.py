@@ -48,6 +48,7 @@ class Totals(Struct):
     last: int = 0
     gone: GoneTotals | None = None
     sent: int = 0  # Other devices hold all writes of ours up to this arrival number.
+    writers: tuple[bytes, ...] = ()  # The ids under which this device has written here, the latest last.
 
 
 class Opened(NamedTuple):

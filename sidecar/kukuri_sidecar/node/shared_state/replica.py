@@ -41,6 +41,7 @@ from kukuri_sidecar.wire.state import fault_of
 SLACK = 9 / 8
 GROUP_WRITES = 64  # One transaction takes at most this many of our writes.
 EVENT_BYTES = 128 << 10  # An event ends with the write that reaches this size.
+MAX_WRITERS = 64  # Ours: each commit saves them, and a host may supply another key at every start.
 EXPIRY_S, RETRY_S = 3_600.0, 1.0  # Kept values are looked at this often, as the clock can jump.
 
 
@@ -75,6 +76,9 @@ class Replica(LocalCopy):
         self.on_hidden: Callable[[], None] | None = None  # Our person has written keys that no host sees.
         self.catch_up = CatchUp(topic.topic_id.hex(), self._report, self._caught_up)
         self.exchange = StateExchange(topic.access, store, topic.context.rng, self._lines, all_pass=all_pass)
+        own_id = topic.context.secret.endpoint_id
+        store.writers = store.writers or (bytes(own_id),)  # Versions up to 0.8.0 have noted none.
+        self.exchange.own_devices = (own_id, *store.writers)
         self.unsent = Unsent(
             self,
             store.totals.sent,
@@ -140,7 +144,7 @@ class Replica(LocalCopy):
 
     def own_rows(self, after: int, limit: int) -> OwnRows:
         """Look for our values and deletions."""
-        return self.store.written_by(self._context.secret.endpoint_id, after, limit)
+        return self.store.written_by(self.exchange.own_devices, after, limit)
 
     def save_sent(self, arrival: int) -> None:
         """Have the number committed."""
@@ -224,6 +228,8 @@ class Replica(LocalCopy):
         pages, forgotten = self._pages, self._forgotten
         if not (own or pages or forgotten is not None):
             return
+        if own and (own_id := self._context.secret.endpoint_id) not in self.store.writers:
+            self.store.writers = (*self.store.writers, bytes(own_id))[-MAX_WRITERS:]
         self._pages, self._pages_bytes, self._forgotten = [], 0, None
         theirs = (Batch(page.writes, SLACK * self.limit_bytes, page.peer) for page in pages)
         done = partial(self._committed, own, pages, gone := self._gone(), forgotten is not None)
@@ -278,7 +284,11 @@ class Replica(LocalCopy):
         if results is None:
             for _ in own:
                 self._end(self._failure("write"))
+            if pages:
+                self.exchange.on_unsaved(anyio.current_time())
             return self.wake()
+        if any(one.outcome == "taken" for merged in results for one in merged):
+            self.exchange.on_saved(anyio.current_time())
         self._tell_changes(results[0])
         for write, result in zip(own, results[0], strict=True):
             if result.outcome == "full":
@@ -368,7 +378,11 @@ class Replica(LocalCopy):
         if has_imported:
             self._have_host_list_again()
             self._unlocking.start()
-        super()._recovered(has_imported=has_imported)
+        # A full disk looks sound between two commits, so starting anew would fetch the same every second.
+        if has_imported or anyio.current_time() >= self.exchange.put_off_until:
+            super()._recovered(has_imported=has_imported)
+        else:
+            self.wake()
 
     def _unlocked(self, has_news: bool) -> None:
         if has_news:

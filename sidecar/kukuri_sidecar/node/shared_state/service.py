@@ -86,6 +86,7 @@ class SharedStates(Replication["Replica", "StateStore"]):
             from kukuri_sidecar.node.shared_state.replica import Replica
 
             new = self.open[topic.topic_id] = Replica(topic, *loaded, self.sender, self.disk, self.backlogged)
+            new.exchange.own_devices += self._former_devices or ()
             new.changed()
             for peer in topic.join.neighbors:
                 new.neighbor_up(peer)
@@ -105,8 +106,7 @@ class SharedStates(Replication["Replica", "StateStore"]):
         """A member takes over what it has stored as a keeper."""
         if not settings.state_bytes:
             return None
-        if self._layouts is None:
-            await anyio.to_thread.run_sync(_import_modules)
+        await self._prepare(_import_modules)
         from kukuri_sidecar.node.replication.saver import Saver
         from kukuri_sidecar.node.shared_state.layouts import Layouts
         from kukuri_sidecar.node.shared_state.merge import SCHEMA

@@ -97,6 +97,7 @@ class StateStore(SqlStore):
         self.is_merging = False
         self.was_indexed = False  # Whether ``check_index`` has found a key for every value.
         self.sent = 0  # The next commit saves it in the totals.
+        self.writers: tuple[bytes, ...] = ()  # And these. Unlike the totals, they outlast a repair.
         self.on_locked: Callable[[], None] = lambda: None  # A read has left out what we lack the secret of.
         self._access = access
         self._layouts = layouts
@@ -106,6 +107,7 @@ class StateStore(SqlStore):
         """Read the totals, again after any failure."""
         self.is_readable = True
         self.totals = self._read_totals(Totals) or self.totals
+        self.writers = self.writers or self.totals.writers
         # Numbers begin at the time in microseconds, so they also grow across a file that was lost.
         self.totals.last = self.totals.last or 1000 * self._wall_ms()
 
@@ -231,17 +233,15 @@ class StateStore(SqlStore):
             self._fail(exc)
         return rows
 
-    def written_by(self, author: bytes, after: int, limit: int) -> tuple[list[tuple[int, bytes]], int]:
-        """Return arrival and position of an author's next writes that a host sees, and how far we looked."""
+    def written_by(self, ids: Sequence[bytes], after: int, limit: int) -> tuple[list[tuple[int, bytes]], int]:
+        """Return arrival and position of their next writes that a host sees, and how far we looked."""
         read = "SELECT arrival, substr(write, 1, 40) FROM entries WHERE arrival > ? ORDER BY 1 LIMIT ?"
         heads = [one for one in self._query(read, (after, limit)) if one[0] <= self.last]
-        first = next((at for at, head in heads if author_of(head) == author), None)
+        first = next((at for at, head in heads if author_of(head) in ids), None)
         if first is None:
             return [], heads[-1][0] if heads else self.last
         writes = [(at, one) for at, one in self.arrived(first - 1, limit) if at <= self.last]
-        own = [
-            (at, one.position) for at, one in writes if one.envelope.author == author and self._is_shown(one)
-        ]
+        own = [(at, one.position) for at, one in writes if one.envelope.author in ids and self._is_shown(one)]
         return own, writes[-1][0] if writes else self.last
 
     def _is_shown(self, write: Write) -> bool:
@@ -320,6 +320,7 @@ class StateStore(SqlStore):
         """Commit what the writes change, and ``forget`` kept values. ``done`` gets None if the disk fails."""
         totals, access, file = copy(self.totals), self._access, self.database.file
         sent = min(self.sent, totals.last)
+        totals.writers = self.writers
 
         def change(sql: sqlite3.Connection) -> list[list[Merged]]:
             merge = Merge(sql, totals, access, gone)

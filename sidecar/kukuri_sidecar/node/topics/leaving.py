@@ -27,7 +27,7 @@ UNCONFIRMED = "no member has confirmed receiving everything that this device wro
 async def hand_over(topic: Topic, exchange: HistoryExchange, wake: Callable[[], None]) -> bool:
     """Return whether a neighbour has shown all our entries of one store. ``wake`` has ``exchange`` polled."""
     began_at = anyio.current_time()
-    if not exchange.begin_handover(topic.context.secret.endpoint_id):
+    if not exchange.begin_handover():
         return True
     try:
         while not exchange.is_handed_over:

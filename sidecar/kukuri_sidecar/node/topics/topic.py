@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AsyncExitStack
 from enum import IntEnum, auto
 from math import inf
@@ -84,7 +84,8 @@ class Part:
     """One feature of one topic. Overriding each hook is optional.
 
     Hooks run in the order of ``Place``; ``close`` and ``erase`` run in reverse. Those that can
-    wait never overlap in one topic, except that all parts ``hand_over`` together.
+    wait never overlap in one topic, except that all parts ``hand_over`` together, and that
+    ``would_hand_over`` may run at any time.
     """
 
     def __init__(self, topic: Topic) -> None:
@@ -121,8 +122,8 @@ class Part:
         """Wait for a neighbour to hold what we have written, and return whether one does."""
         return True
 
-    def could_hand_over(self) -> bool:
-        """Return False if ``hand_over`` would fail unless a neighbour comes."""
+    async def would_hand_over(self) -> bool:
+        """Foresee the result of ``hand_over``, briefly. The topic may be written to or left meanwhile."""
         return True
 
     def farewell(self) -> None:
@@ -256,25 +257,17 @@ class Topic:
         for part in self.parts:
             part.apply(before)
 
-    def could_hand_over(self) -> bool:
-        """Return what ``hand_over`` would, as far as that is known without waiting."""
-        return all(part.could_hand_over() for part in self.parts)
+    async def would_hand_over(self) -> bool:
+        """Return what ``hand_over`` would, after a short look at the neighbours."""
+        return await self._all(lambda part: part.would_hand_over())
 
     async def hand_over(self) -> bool:
         """Wait for neighbours to hold what we have written, and return whether they do."""
-        results: list[bool] = []
-
-        async def ask(part: Part) -> None:
-            results.append(await part.hand_over())
-
         self.is_leaving = True
         try:
-            async with anyio.create_task_group() as tasks:
-                for part in self.parts:
-                    tasks.start_soon(ask, part)
+            return await self._all(lambda part: part.hand_over())
         finally:
             self.is_leaving = False
-        return all(results)
 
     def close(self) -> None:
         """Stop the parts."""
@@ -294,6 +287,18 @@ class Topic:
         async with AsyncExitStack() as stack:
             for part in self.parts:
                 stack.push_async_callback(part.erase)
+
+    async def _all(self, question: Callable[[Part], Awaitable[bool]]) -> bool:
+        """Ask all parts together, so that their waits do not add up."""
+        results: list[bool] = []
+
+        async def ask(part: Part) -> None:
+            results.append(await question(part))
+
+        async with anyio.create_task_group() as tasks:
+            for part in self.parts:
+                tasks.start_soon(ask, part)
+        return all(results)
 
     def _adopt(self, settings: TopicSettings) -> None:
         self.settings = settings

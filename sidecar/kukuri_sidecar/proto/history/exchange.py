@@ -52,6 +52,7 @@ RETRY_S = 30.0
 # The host hears of such a silence only after this long: at the lowest upload cap, a page is followed by 32 s.
 SLOW_LINE_S = 45.0
 STEP_PAUSE_S = 0.02  # Each step of a pull that brought nothing puts off the next pull by this long.
+NOTED_PAGES = 64  # More than a neighbour gets before its first commit fails.
 
 HistoryMessage: TypeAlias = HistoryRequest | HistoryPage | ReconcileMessage
 
@@ -126,7 +127,9 @@ class _Partner(Struct):
     pages: Iterator[HistoryPage] | None = None
     pages_at: float = -inf  # When the answer to a request by numbers may begin.
     paged_at: float = -inf
-    wanted_at: float = -inf  # When its last Get came.
+    wanted_at: float = -inf  # When its last Get came, unless it was fetching the same again.
+    page_ends: tuple[int, ...] = ()  # The hashes of the entries with which its latest pages ended.
+    is_refetching: bool = False
     handover: Handover | None = None
     repeats: Repeats | None = None
 
@@ -137,6 +140,13 @@ class _Partner(Struct):
     @property
     def has_asked(self) -> bool:
         return bool(self.surveys or (self.answer and self.answer.open))
+
+    def note(self, page: Entries) -> Entries:
+        """Tell a neighbour that gets further from one that cannot keep what it fetches."""
+        if page.contents:
+            self.is_refetching = not set(self.page_ends).isdisjoint(map(hash, page.contents))
+            self.page_ends = (*self.page_ends, hash(page.contents[-1]))[-NOTED_PAGES:]
+        return page
 
 
 class HistoryExchange(Struct):
@@ -152,8 +162,9 @@ class HistoryExchange(Struct):
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
     refresh_at: float = inf
     all_pass: AllPass = one_by_one  # Runs the checks of a page's signatures.
-    own_devices: tuple[bytes, ...] = ()  # This device's id, and then those that it had before a restore.
-    leaver: EndpointId | None = None  # Our own id, during a handover.
+    own_devices: tuple[bytes, ...] = ()  # This device's id, and then its former ones.
+    own_flags: int = OUR_RETRACTION  # These mark an entry as ours, under whichever key it was written.
+    is_leaving: bool = False  # True during a handover.
     # A neighbour without outlines shows a message only by sending it, so we do not claim those in question.
     claimed: Callable[[tuple[SeqRange, ...]], tuple[SeqRange, ...]] | None = None
     on_shown: Callable[[EndpointId, list[bytes]], None] | None = None
@@ -297,29 +308,23 @@ class HistoryExchange(Struct):
                 self.lines.end_turn(peer)
             if may_serve:
                 yield from ((peer, one) for one in self._serve(peer, partner, now))
-                if self.leaver and partner.reconciles and (survey := self._hand_over(peer, partner, now)):
+                if self.is_leaving and partner.reconciles and (survey := self._hand_over(peer, partner, now)):
                     yield peer, survey
 
     # --- leaving -------------------------------------------------------------------------------------------
 
-    def begin_handover(self, own_id: EndpointId) -> bool:
+    def begin_handover(self) -> bool:
         """Have each ``poll`` look for our entries at the neighbours; return False if we have none."""
-        self.leaver = own_id
-        if not self.may_have_written(own_id):
-            self.end_handover()
-        return self.leaver is not None
+        self.is_leaving = self.may_have_written()
+        return self.is_leaving
 
-    def may_have_written(self, own_id: EndpointId) -> bool:
+    def may_have_written(self) -> bool:
         """Return False if a short look shows that we have nothing to hand over."""
-        leaver, self.leaver = self.leaver, own_id  # A state tells our entries by it.
-        try:
-            return any(may_have_own(self.store, kind, self._is_own) for kind in self.KINDS)
-        finally:
-            self.leaver = leaver
+        return any(may_have_own(self.store, kind, self._is_own) for kind in self.KINDS)
 
     def end_handover(self) -> None:
         """Stop looking."""
-        self.leaver = None
+        self.is_leaving = False
         for partner in self.partners.values():
             partner.handover = None
 
@@ -339,7 +344,7 @@ class HistoryExchange(Struct):
 
     def has_written(self, position: bytes, flags: int) -> bool:
         """Return whether an entry of a history is this device's to hand over."""
-        return position.startswith(self.own_devices, TIME_BYTES) or bool(flags & OUR_RETRACTION)
+        return position.startswith(self.own_devices, TIME_BYTES) or bool(flags & self.own_flags)
 
     def _is_own(self, row: Row) -> bool:
         return self.has_written(row.position, row.flags)
@@ -478,7 +483,7 @@ class HistoryExchange(Struct):
     ) -> None:
         if not partner.has_history:  # Its offer came before it was our neighbour.
             self.on_offer(peer, now, reconciles=not isinstance(question, HistoryRequest))
-        if isinstance(question, Get):
+        if isinstance(question, Get) and not partner.is_refetching:
             partner.wanted_at = now
         if isinstance(question, HistoryRequest):
             page_bytes = answers.PAGE_BYTES // 2 if partner.reconciles else answers.RELEASED_PAGE_BYTES
@@ -509,7 +514,7 @@ class HistoryExchange(Struct):
         if partner.surveys:
             yield answers.outline(store, partner.surveys.popleft(), self.vouched)
         if partner.answer and partner.answer.open:
-            yield partner.answer.page()
+            yield partner.note(partner.answer.page())
         elif partner.pages and has_pages:
             partner.paged_at = max(partner.paged_at, partner.pages_at)
             yield (page := next(partner.pages))

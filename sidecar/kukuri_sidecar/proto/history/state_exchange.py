@@ -83,6 +83,8 @@ class StateExchange(HistoryExchange):
     retries: dict[EndpointId, None] = field(default_factory=dict)  # Neighbours to fetch from once more.
     retry_at: float = inf
     retry_s: float = REPEAT_S
+    failing_since: float = inf  # When we first failed to save the neighbours' writes, unless we have since.
+    put_off_until: float = -inf
 
     def neighbor_down(self, peer: EndpointId) -> None:
         """Also drop what waits for the peer."""
@@ -120,6 +122,21 @@ class StateExchange(HistoryExchange):
         for peer, partner in self.partners.items():
             if partner.has_history:
                 self.on_offer(peer, now, reconciles=True)
+
+    def on_unsaved(self, now: float) -> None:
+        """Fetch again ever later, as the disk has refused writes. An offer is still followed at once."""
+        self.failing_since = min(self.failing_since, now)
+        self.put_off_until = now + min((now - self.failing_since) / 2, REFRESH_S)
+        for peer, partner in self.partners.items():
+            if partner.has_history:
+                self._end(peer, partner, Synced(False, False), now)
+                partner.fetch_at = min(partner.fetch_at, self.put_off_until)
+
+    def on_saved(self, now: float) -> None:
+        """Fetch what was put off, as the disk has taken a write."""
+        if now < self.put_off_until:
+            self.fetch_again(now)
+        self.failing_since, self.put_off_until = inf, -inf
 
     def receive(self, peer: EndpointId, message: HistoryMessage, now: float) -> list[Fetched]:
         """Also take the writes that a neighbour pushes."""
@@ -165,7 +182,7 @@ class StateExchange(HistoryExchange):
         yield from super().poll(now, wall_ms, may_fetch=may_fetch, may_serve=may_serve)
 
     def _is_own(self, row: Row) -> bool:
-        return read_envelope(row.content)[0].author == self.leaver
+        return read_envelope(row.content)[0].author in self.own_devices
 
     def _is_disputed(self, content: bytes) -> bool:
         """A write with a cut value is refused for as long as the write that has replaced it is."""

@@ -180,7 +180,8 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     account that is `waiting`.
 
     Before that it waits, for at most 20 s, until a neighbour holds what this device has written to the
-    history and the state. If none does, it leaves all the same, and `note` says so.
+    history and the state. If none does, it leaves all the same, and `note` says so. A dry run waits for
+    at most 2 s.
 
     In a group, this device stops being a member. If it was its person's last device, the person leaves too,
     unless that is the owner, has an open link or an account with other devices, or this device lacks the
@@ -191,7 +192,7 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     if topic_id == call.server.node.topics.hidden:
         raise UnknownTopic("this topic is not joined")
     if params.dry_run:
-        return _rehearse_leave(call, topic_id, params)
+        return await _rehearse_leave(call, topic_id, params)
     following = call.server.node.history.following
     if params.cursor_prefix is not None and following.release(topic_id, params.cursor_prefix):
         return TopicLeaveResult(state=literal(call.server.node.topics.list([topic_id])[0].state))
@@ -218,22 +219,24 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     return TopicLeaveResult(state=literal(left.state), note=note)
 
 
-def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParams) -> TopicLeaveResult:
+async def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParams) -> TopicLeaveResult:
     node, prefix = call.server.node, params.cursor_prefix
-    if not node.topics.find(topic_id):
+    topic = node.topics.find(topic_id)
+    erases = params.forget and (prefix is None or not node.history.following.has_others(topic_id, prefix))
+    is_handed_over = not (topic and erases) or await topic.would_hand_over()
+    if not node.topics.find(topic_id):  # It may have been left during the wait.
         account = node.accounts.current
         if not (params.forget and account and account.would_decline(topic_id)):
             node.topics.to_leave(topic_id, forget=params.forget)
         return TopicLeaveResult(state="left")
     result = TopicLeaveResult(state=literal(node.topics.list([topic_id])[0].state))
-    if not params.forget or (prefix is not None and node.history.following.has_others(topic_id, prefix)):
+    if not erases:
         return result
     departure = None
     if membership := node.groups.open.get(topic_id):
         from kukuri_sidecar.node.groups.warnings import Leave
 
         departure = Leave.rehearsed(membership)
-    is_handed_over = node.topics.require(topic_id).could_hand_over()
     return replace(result, note=_leave_note(departure, is_handed_over=is_handed_over))
 
 

@@ -1,0 +1,155 @@
+"""What a device has written stays its own to hand over, however its key changes."""
+
+from asyncio import sleep
+
+import pytest
+
+from kits.account_kit import start_with_own_key
+from kukuri_sidecar.node.backup.restoring import restore
+from kukuri_sidecar.node.identity_rotation import rotate_identity
+from kukuri_sidecar.node.shared_state import replica
+from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
+from kukuri_sidecar.wire.keys import SecretKey
+from sim.family import count, guest, send
+from sim.timeline import Device
+from sim.town.laptop import SHUTDOWN_S, Sidecar
+from sim.town.stories import WAYS
+from sim.town.town import in_town
+
+WRITES = {
+    "message": lambda device: send(device, {}),
+    "value": lambda device: device.call("state.set", key=device.laptop.id, value_b64="AAAA"),
+}
+
+
+async def founder(town, *, is_group=False):
+    ada = Device(town.laptop(WAYS["no DHT"]))
+    await start_with_own_key(ada.laptop)
+    if is_group:
+        ada.topic_id = (await ada.laptop.call("group.create", name="family"))["topic_id"]
+    else:
+        stores = {"history": {"forever": True}, "state": {}}
+        ada.topic_id = await ada.laptop.join(topic="square", max_message_bytes=1 << 18, **stores)
+    return ada
+
+
+async def back_up(town, device):
+    path = town.new_folder() / "backup"
+    await device.laptop.call("profile.backup", path=str(path))
+    return path
+
+
+async def restored(town, device, path=None):
+    path, laptop = path or await back_up(town, device), device.laptop
+    await laptop.kill()
+    laptop.wipe()
+    restore(path, laptop._profile, None, lambda *_: None, new_device=True)
+    await start_with_own_key(laptop)
+
+
+async def rotated(town, device):
+    """Do what the RPC server does for ``identity.rotate``."""
+    laptop = device.laptop
+    with laptop._running():
+        node = await rotate_identity(laptop.sidecar.node, SecretKey(town.rng.randbytes(32)), SHUTDOWN_S)
+    await laptop.kill()
+    laptop.sidecar = Sidecar(laptop)
+    laptop.sidecar.node, laptop.id = node, node.endpoint_id.hex()
+    with laptop._running():
+        await town.tasks.start(laptop.sidecar.run)
+    await sleep(2)
+
+
+async def supplied(town, device):
+    laptop = device.laptop
+    await laptop.quit()
+    laptop._seed = town.rng.randbytes(32)
+    laptop.id = (await laptop.start()).sidecar.node.endpoint_id.hex()
+    await sleep(2)
+
+
+async def unsent(device, wait_ms=0):
+    return (await device.call("topic.sync", sent=True, timeout_ms=wait_ms))["unsent"]
+
+
+async def warns(device, method="topic.leave", **params):
+    return UNCONFIRMED in ((await device.call(method, **params)).get("note") or "")
+
+
+@pytest.mark.parametrize("what", WRITES)
+@pytest.mark.parametrize("change", [restored, rotated, supplied])
+@in_town
+async def test_writes_under_a_former_key_are_unsent_and_a_leave_warns(town, change, what):
+    ada = await founder(town)
+    await WRITES[what](ada)
+    await change(town, ada)
+    assert await unsent(ada)
+    await ada.laptop.quit()
+    await ada.laptop.start()
+    assert await unsent(ada)
+    assert await warns(ada, dry_run=True)
+    assert await warns(ada)
+
+
+@pytest.mark.parametrize("what", WRITES)
+@pytest.mark.parametrize("method", ["topic.leave", "group.remove"])
+@in_town
+async def test_a_restored_device_warns_before_it_goes_from_a_group(town, method, what):
+    ada = await founder(town, is_group=True)
+    await WRITES[what](ada)
+    await restored(town, ada)
+    params = {"endpoint_id": ada.laptop.id, "device_only": True} if method == "group.remove" else {}
+    assert await unsent(ada)
+    assert await warns(ada, method, **params, dry_run=True)
+    assert await warns(ada, method, **params)
+
+
+@in_town
+async def test_a_member_takes_the_writes_of_a_former_key(town):
+    ada = await founder(town, is_group=True)
+    for write in WRITES.values():
+        await write(ada)
+    await restored(town, ada)
+    ben = await guest(town, ada)
+    assert not await unsent(ada, 5_000)
+    assert not await warns(ada)
+    assert (await count(ben), len((await ben.call("state.list"))["entries"])) == (1, 1)
+
+
+@pytest.mark.parametrize("what", WRITES)
+@in_town
+async def test_what_the_old_device_wrote_after_the_backup_counts_once_it_is_fetched(town, what):
+    ada = await founder(town)
+    ben, path = await guest(town, ada), await back_up(town, ada)
+    await WRITES[what](ada)
+    assert not await unsent(ada, 5_000)
+    await restored(town, ada, path)
+    await sleep(10)
+    await ben.laptop.quit()
+    await rotated(town, ada)
+    assert await warns(ada)
+
+
+@in_town
+async def test_the_writes_of_others_do_not_count_after_a_new_key(town):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    for write in WRITES.values():
+        await write(ben)
+    await ben.laptop.quit()
+    await rotated(town, ada)
+    assert (await count(ada), await unsent(ada), await warns(ada)) == (1, False, False)
+
+
+@pytest.mark.parametrize(("keys", "is_known"), [(1, True), (2, True), (3, False)])
+@in_town
+async def test_a_state_remembers_the_latest_keys_that_have_written(town, monkeypatch, keys, is_known):
+    monkeypatch.setattr(replica, "MAX_WRITERS", 2)
+    ada = await founder(town)
+    first = bytes.fromhex(ada.laptop.id)
+    for _ in range(keys):
+        await WRITES["value"](ada)
+        await supplied(town, ada)
+    await supplied(town, ada)
+    state = ada.laptop.sidecar.node.shared_states.open[bytes.fromhex(ada.topic_id)]
+    assert (first in state.exchange.own_devices) == is_known
