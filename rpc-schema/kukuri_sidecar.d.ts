@@ -94,7 +94,7 @@ export interface AccountJoinParams {
 
 /** Params of `account.leave`. */
 export interface AccountLeaveParams {
-  /** true: change and send nothing, and return the `note` as far as it is known now. Default: false. */
+  /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
 }
 
@@ -122,7 +122,7 @@ export interface AccountLinkResult {
 export interface AccountRemoveParams {
   /** An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`. */
   endpoint_id: string;
-  /** true: change and send nothing, and return the `note` as far as it is known now. Default: false. */
+  /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
 }
 
@@ -1204,7 +1204,7 @@ export interface GroupRemoveParams {
   endpoint_id: string;
   /** true: remove only this device. false: remove its person, with all their devices. Default: false. */
   device_only?: boolean;
-  /** true: change and send nothing, and return the `note` as far as it is known now. Default: false. */
+  /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
 }
 
@@ -1282,7 +1282,7 @@ export interface GroupSetRoleParams {
   endpoint_id: string;
   /** The new role of its person. */
   role: "admin" | "member";
-  /** true: change and send nothing, and return the `note` as far as it is known now. Default: false. */
+  /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
 }
 
@@ -3092,7 +3092,7 @@ export interface TopicLeaveParams {
   remove_blobs?: boolean;
   /** For an application with several windows: close the topic's cursors whose names begin with this prefix, and leave the topic only if no other cursor is open. null: leave in any case. Default: null. */
   cursor_prefix?: string | null;
-  /** true: change and send nothing, and return the `note` as far as it is known now. Default: false. */
+  /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
 }
 

@@ -106,7 +106,7 @@ class AccountJoinParams(TypedDict, total=False):
 class AccountLeaveParams(TypedDict, total=False):
     """Params of `account.leave`."""
     dry_run: bool
-    """true: change and send nothing, and return the `note` as far as it is known now."""
+    """true: change nothing, and return the `note` as far as it is known within 2 s."""
 
 class AccountLeaveResult(TypedDict, total=False):
     """Result of `account.leave`."""
@@ -130,7 +130,7 @@ class AccountRemoveParams(TypedDict, total=False):
     endpoint_id: Required[str]
     """An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`."""
     dry_run: bool
-    """true: change and send nothing, and return the `note` as far as it is known now."""
+    """true: change nothing, and return the `note` as far as it is known within 2 s."""
 
 class AccountRemoveResult(TypedDict, total=False):
     """Result of `account.remove`."""
@@ -1115,7 +1115,7 @@ class GroupRemoveParams(TypedDict, total=False):
     device_only: bool
     """true: remove only this device. false: remove its person, with all their devices."""
     dry_run: bool
-    """true: change and send nothing, and return the `note` as far as it is known now."""
+    """true: change nothing, and return the `note` as far as it is known within 2 s."""
 
 class GroupReplacedParams(TypedDict, total=False):
     """Params of `group.replaced`."""
@@ -1186,7 +1186,7 @@ class GroupSetRoleParams(TypedDict, total=False):
     role: Required[Literal["admin", "member"]]
     """The new role of its person."""
     dry_run: bool
-    """true: change and send nothing, and return the `note` as far as it is known now."""
+    """true: change nothing, and return the `note` as far as it is known within 2 s."""
 
 class GroupWaitParams(TypedDict, total=False):
     """Params of `group.wait`."""
@@ -2864,7 +2864,7 @@ class TopicLeaveParams(TypedDict, total=False):
     cursor_prefix: str | None
     """For an application with several windows: close the topic's cursors whose names begin with this prefix, and leave the topic only if no other cursor is open. null: leave in any case."""
     dry_run: bool
-    """true: change and send nothing, and return the `note` as far as it is known now."""
+    """true: change nothing, and return the `note` as far as it is known within 2 s."""
 
 class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""
