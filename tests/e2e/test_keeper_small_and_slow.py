@@ -1,5 +1,7 @@
 """A keeper with a small disk, members on slow lines, and peers of 0.2.0."""
 
+import json
+import shutil
 import subprocess
 from contextlib import suppress
 from functools import partial
@@ -13,12 +15,12 @@ from e2e import groups
 from e2e.hosts import are_neighbors, until
 from e2e.kept_files import PICTURE, PRIVATE, PUBLIC, becomes, kept, naming, share
 from e2e.test_blobs import capped
-from e2e.test_keeper import hand_over, keeper, line  # noqa: F401
+from e2e.test_keeper import ENV, hand_over, keeper, line  # noqa: F401
 from e2e.test_kept_files_faults import appears
 from e2e.test_private_topics import invite, join
 from kukuri_sidecar.wire.room_files import SEALED_PIECE_BYTES
 from peers import released
-from peers.sidecar import node
+from peers.sidecar import LOOPBACK, command, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
@@ -142,6 +144,38 @@ def small_disk(tmp_path):
         assert holder.stdout.readline()
         prefix = ["nsenter", "-U", "-m", "--preserve-credentials", "-t", str(holder.pid)]
         yield prefix, Path(f"/proc/{holder.pid}/root{folder}")
+
+
+@pytest.mark.needs("mounts")
+@pytest.mark.parametrize("is_running", [True, False])
+async def test_a_group_is_deleted_without_a_free_byte(tmp_path, line, small_disk, is_running):  # noqa: F811
+    prefix, inside = small_disk
+    serve = [*prefix, *line, "--enrol", "--expire", "1"]
+
+    async def rooms(*options):
+        words = [*prefix, *command(), "rooms", "--json", "--data-dir", tmp_path / "keeper", *options]
+        return json.loads((await anyio.run_process(words, env=ENV)).stdout)
+
+    async def fill():
+        with suppress(OSError), (inside / "ballast").open("ab", 0) as ballast:
+            while True:
+                ballast.write(bytes(4096))
+        assert shutil.disk_usage(inside).free == 0
+
+    async with keeper(*serve) as served, node(config=LOOPBACK | {"keepers": [served["ticket"]]}) as ada:
+        topic = await groups.create(ada)
+        await ada.wait("topic.neighbor_up", topic_id=topic)
+        await becomes(ada, topic, await share(ada, topic, PICTURE), "kept")
+    await fill()
+    if is_running:
+        async with keeper(*serve, "--quota", "1G"):
+            await fill()
+            await rooms("--delete", topic)
+            await appears(inside, f"*{topic}*", is_there=False)
+    else:
+        await rooms("--delete", topic)
+    assert not list(inside.glob(f"*{topic}*"))
+    assert await rooms("--banned") == {"banned": [{"topic_id": topic}]}
 
 
 @pytest.mark.needs("mounts")

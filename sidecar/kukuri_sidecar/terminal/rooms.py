@@ -6,11 +6,12 @@ import argparse
 import re
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import asdict, astuple
 from pathlib import Path
 
-from kukuri_sidecar.errors import ProfileInUse, ProfileLocked, SidecarError
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.errors import ProfileInUse, ProfileLocked, SidecarError, StorageError
+from kukuri_sidecar.node.servers.enrolled_register import Register
 from kukuri_sidecar.node.servers.kept_rooms import delete, measure
 from kukuri_sidecar.node.storage.sealing import fitting_key
 from kukuri_sidecar.terminal.decoding import UnusableInput
@@ -34,7 +35,7 @@ def run(arguments: argparse.Namespace) -> int:
         rooms, is_whole = measure(folder)
         if arguments.banned or arguments.allow is not None:
             return _run_bans(folder, arguments)
-        enrolled = {one.group_id: one.used_ms for one in EnrolledTable(folder).read("kept", "deleting")}
+        enrolled = _enrolled(folder)
         if not is_whole:
             warn("warning: the index of files cannot be read, so those of public rooms are not counted")
         if arguments.delete is not None:
@@ -73,26 +74,38 @@ def run(arguments: argparse.Namespace) -> int:
         *(["last used"] if enrolled else []),
     )
     for one, sizes in ordered:
-        used = [time.strftime("%Y-%m-%d", time.localtime(enrolled[one] / 1000))] if one in enrolled else []
+        used = [_date(enrolled[one])] if one in enrolled else []
         table.add_row(one.hex()[:SHOWN_DIGITS], *map(amount, astuple(sizes)), str(lines.get(one, "")), *used)
     console().print(table if rooms else "no rooms")
     return 0
 
 
+def _enrolled(folder: Path) -> dict[TopicId, int | None]:
+    """Return the enrolled groups, with their times of use unless the table has lost those."""
+    return {
+        one: entry.row.used_ms if entry.row and entry.row.state in ("kept", "deleting") else None
+        for one, entry in Register(folder).read().items()
+        if entry.standing in ("kept", "deleting", "unclaimed")
+    }
+
+
+def _date(used_ms: int | None) -> str:
+    return "unknown" if used_ms is None else time.strftime("%Y-%m-%d", time.localtime(used_ms / 1000))
+
+
 def _run_bans(folder: Path, arguments: argparse.Namespace) -> int:
     """Print the banned groups, or the one that is allowed again."""
-    table = EnrolledTable(folder)
-    pending = {one.group_id for one in table.read("deleting")}
-    ids = sorted(pending | table.banned())
+    register = Register(folder)
+    ids = sorted(bans := register.bans())
     if arguments.allow is not None:
         ids = [topic_id := _chosen(arguments.allow, ids, "--allow", "banned group", "--banned")]
-        if topic_id in pending:  # Data without a row would count as a room of the operator's.
-            try:
-                delete(folder, topic_id, fitting_key(folder, arguments.storage_key))
-            except ProfileInUse:
-                warn("kukuri-sidecar rooms: the keeper is still deleting this group: try again soon")
-                return EXIT_CODES["profile_in_use"]
-        table.move(topic_id, None)
+        # Data without a row would count as a room of the operator's.
+        if bans[topic_id] == "deleting" and _erase(
+            folder, topic_id, fitting_key(folder, arguments.storage_key)
+        ):
+            warn("kukuri-sidecar rooms: the keeper is still deleting this group: try again once it has run")
+            return EXIT_CODES["profile_in_use"]
+        register.decide(topic_id, "allowed")
     if arguments.json:
         print_json({"banned" if arguments.banned else "allowed": [{"topic_id": one.hex()} for one in ids]})
     elif arguments.banned:
@@ -103,14 +116,35 @@ def _run_bans(folder: Path, arguments: argparse.Namespace) -> int:
 
 
 def _delete_enrolled(folder: Path, topic_id: TopicId, storage_key: bytes | None = None) -> None:
-    table = EnrolledTable(folder)
-    table.move(topic_id, "deleting")
+    """Once the ban is saved, the keeper finishes what cannot be done from here."""
+    register = Register(folder)
     try:
-        delete(folder, topic_id, storage_key)
-    except ProfileInUse:
+        register.decide(topic_id, "deleting")
+    except StorageError as exc:  # On a full disk, only erasing makes room for the ban.
+        if obstacle := _erase(folder, topic_id, storage_key):
+            raise UnusableInput(
+                f"--delete: {exc.message}, and {obstacle.message}; stop the keeper, and try again as the "
+                "user who owns its folder"
+            ) from None
+        register.decide(topic_id, "deleted")
+        return
+    obstacle = _erase(folder, topic_id, storage_key)
+    if obstacle is None:
+        with suppress(StorageError):
+            register.decide(topic_id, "deleted")
+    elif isinstance(obstacle, ProfileInUse):
         warn("the running keeper deletes the group in a few seconds")
     else:
-        table.move(topic_id, "deleted")
+        warn(f"the keeper deletes the group in a few seconds, or at its next start ({obstacle.message})")
+
+
+def _erase(folder: Path, topic_id: TopicId, storage_key: bytes | None) -> SidecarError | None:
+    """Return what is in the way: a running keeper, a folder of another user, or the disk."""
+    try:
+        delete(folder, topic_id, storage_key)
+    except (ProfileInUse, StorageError) as exc:
+        return exc
+    return None
 
 
 def _chosen(typed: str, rooms: Iterable[TopicId], option: str, kind: str, listing: str) -> TopicId:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 import os
 from collections.abc import Callable, Iterator, Sequence
@@ -9,34 +10,41 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from hmac import compare_digest
 from math import ceil, inf
-from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 import anyio
 from msgspec.structs import replace
 
-from kukuri_sidecar.errors import DecodeError, SidecarError, UnknownTopic
+from kukuri_sidecar.errors import DecodeError, SidecarError, StorageError, UnknownTopic
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.room_files.space import space_at
 from kukuri_sidecar.node.servers.allowances import Allowances, network_of
-from kukuri_sidecar.node.servers.enrolled_table import USED_STEP_MS, EnrolledTable, Row
-from kukuri_sidecar.node.servers.keeper_reasons import OTHER_IDENTITY, REASONS
-from kukuri_sidecar.node.servers.kept_rooms import is_stored
+from kukuri_sidecar.node.servers.enrolled_adoption import Unclaimed, find_unclaimed
+from kukuri_sidecar.node.servers.enrolled_register import BANNED, Register
+from kukuri_sidecar.node.servers.enrolled_table import (
+    FILES_PART,
+    HISTORY_PART,
+    LOG_PART,
+    STATE_PART,
+    USED_STEP_MS,
+    Row,
+)
+from kukuri_sidecar.node.servers.keeper_reasons import OTHER_IDENTITY, REASONS, UNCLAIMED
+from kukuri_sidecar.node.servers.kept_rooms import is_stored, remove_files
 from kukuri_sidecar.node.servers.refusals import Figures, Refusals
+from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.inviting import group_request
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.direct import DirectStatus
-from kukuri_sidecar.wire.enrolment import Request, Step, decode_request
+from kukuri_sidecar.wire.enrolment import Request, Step, decode_request, key_proof
 from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
-from kukuri_sidecar.wire.ids import SHORT_HEX_DIGITS, EndpointId, TopicId
+from kukuri_sidecar.wire.ids import ID_BYTES, SHORT_HEX_DIGITS, EndpointId, TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.servers.expiry import Expiry
 
 QUOTA_BYTES = 256 << 20
-# Each kind of data has a fixed fraction of the quota, so that pictures never push out messages.
-FILES_PART, HISTORY_PART, STATE_PART, LOG_PART = 2, 4, 8, 32
 OPEN_BELOW = 0.8  # The rest of the total is for the growth of the groups that are there.
 WAIT_S = 50.0  # With the time to erase it, a group that does not admit us is gone within a minute.
 POLL_S, MEASURE_S = 2.0, 30.0
@@ -59,15 +67,17 @@ class Terms(NamedTuple):
 class Enrolled:
     """Implements ``enrolment.service.Desk``. Call ``load``, join the operator's own rooms, and ``resume``."""
 
-    def __init__(self, node: Node, folder: Path, terms: Terms, refusals: Refusals) -> None:
+    def __init__(self, node: Node, profile: Profile, terms: Terms, refusals: Refusals) -> None:
         self.rows: dict[TopicId, Row] = {}
+        self.unclaimed: dict[TopicId, Unclaimed] = {}
         self.foreign: list[TopicId] = []  # As last measured, these have admitted only other keepers.
-        self._node, self._folder, self._terms = node, folder, terms
-        storage_key = node.profile.storage_key if node.profile else None
-        self._table, self._thread = EnrolledTable(folder, storage_key), anyio.CapacityLimiter(1)
+        self._node, self._profile, self._folder, self._terms = node, profile, profile.path, terms
+        self._register, self._thread = Register(profile.path, profile.storage_key), anyio.CapacityLimiter(1)
+        self._table = self._register.table
         self._allowances = Allowances(node.context)
         self._expiry: Expiry | None = None
         self._deleted: set[TopicId] = set()
+        self._own: set[TopicId] | None = None  # The marked hand-overs; None if nothing has ever enrolled.
         self._changing: set[TopicId] = set()  # These are being joined or erased.
         self._files_bytes: dict[TopicId, int] = {}
         self._has_space = False  # Also until the saved groups have their places.
@@ -75,13 +85,24 @@ class Enrolled:
         self._refuse, self._resumed = refusals.add, anyio.Event()
 
     async def load(self) -> None:
-        """Read the table, and answer from now on. Raises StorageError."""
-        self._deleted = await self._call(self._table.banned)
-        for row in await self._call(self._table.read, "kept", "waiting", "deleting"):
-            row.quota_bytes = self._terms.quota_bytes or row.quota_bytes
-            self._add(row)
-        if self.rows and self._terms.quota_bytes:
-            await self._call(self._table.update, list(self.rows.values()))
+        """Read the table and the marks, and answer from now on. Raises StorageError."""
+        entries = await self._call(self._register.read)
+        self.unclaimed = await self._call(find_unclaimed, self._folder, entries)
+        standings = {one: entry.standing for one, entry in entries.items()}
+        for group_id, standing in standings.items():
+            row, claim = entries[group_id].row, entries[group_id].claim
+            if row and claim and standing in ("waiting", "kept", "deleting"):
+                row.quota_bytes = self._terms.quota_bytes or claim.quota_bytes
+                row.state = "deleting" if standing == "deleting" else row.state
+                self._add(row)
+            elif standing == "deleting":
+                self._doom(group_id)
+        for group_id in self.unclaimed:  # The operator's rooms would push out its files.
+            self._node.room_files.rooms.index.apart.add(group_id)
+        self._deleted = {one for one in standings if standings[one] in BANNED}
+        if entries or await self._call(self._table.exists):
+            self._own = {one for one in standings if standings[one] == "own"}
+        await self._settle()
         if days := self._terms.expire_days:
             from kukuri_sidecar.node.servers.expiry import Expiry
 
@@ -93,7 +114,7 @@ class Enrolled:
 
     async def resume(self) -> list[str]:
         """Serve the saved groups, and return why some are not served."""
-        problems, rows = list[str](), list(self.rows.values())
+        problems, rows = list[str](), [one for one in self.rows.values() if one.access_key]
 
         async def join(row: Row) -> None:
             try:
@@ -108,24 +129,34 @@ class Enrolled:
                 for row in rows[at : at + JOINED_TOGETHER]:
                     tasks.start_soon(join, row)
         self._resumed.set()
-        if self.rows or self._terms.is_open:
+        if self._is_in_use:
             with _logged():
                 await self._measure()
             self._node.enrolment.start_task(self._watch)
+        if self.unclaimed:
+            problems.insert(0, f"{UNCLAIMED}: {_named([*self.unclaimed])}")
         if self.foreign:
             problems.insert(0, f"{OTHER_IDENTITY}: {_named(self.foreign)}")
         return problems
 
-    async def hand_over(self, group_id: TopicId) -> None:
-        """Make a group one of the operator's own rooms, with its data. Raises StorageError."""
+    async def hand_over(self, group_id: TopicId, *, is_group: bool) -> None:
+        """Make a topic one of the operator's own rooms, with its data. Raises StorageError."""
         while group_id in self._changing:  # noqa: ASYNC110 - too rare for an event
             await anyio.sleep(0.1)
-        if row := self.rows.get(group_id):
-            with self._change(row):
-                await self._call(self._table.move, group_id, None)
-                self._forget(row)
+        with self._change(group_id):
+            if group_id in self.rows or group_id in self.unclaimed or group_id in self._deleted:
+                await self._call(self._register.decide, group_id, "own")
+                self._forget(group_id)
+                self._deleted.discard(group_id)
                 with suppress(UnknownTopic):
                     await self._node.topics.release(group_id)
+            elif is_group and self._own is not None and group_id not in self._own:
+                with _logged():  # It may have expired, and an older copy would bring back its row.
+                    await self._call(self._register.decide, group_id, "own")
+
+    @property
+    def _is_in_use(self) -> bool:
+        return bool(self.rows or self.unclaimed or self._terms.is_open)
 
     def figures(self) -> Figures:
         """Return the metrics of the enrolled groups."""
@@ -153,11 +184,11 @@ class Enrolled:
             self._expiry.called(peer, request.group_id)
         is_check = request.step is Step.CHECK
         if is_check and self._resumed.is_set():
-            return self._check(peer, request.group_id)
+            return self._check(peer, request)
 
         async def check() -> None:
             await self._resumed.wait()  # An early no would have all members offer their groups again.
-            done(self._check(peer, request.group_id))
+            done(self._check(peer, request))
 
         async def consider() -> None:
             try:
@@ -171,7 +202,7 @@ class Enrolled:
 
     def link_changed(self, link: Link) -> None:
         """Bound a network's peers. The pool's bound spares members, which here anybody can become."""
-        current = self._node.peers.links.get(link.peer) if self.rows or self._terms.is_open else None
+        current = self._node.peers.links.get(link.peer) if self._is_in_use else None
         if self._expiry and current:
             self._expiry.called(link.peer)
         network = network_of(current.connection) if current else None
@@ -179,8 +210,13 @@ class Enrolled:
             self._refuse("network-peers")
             current.connection.close(0, "too many peers")
 
-    def _check(self, peer: EndpointId, group_id: TopicId) -> DirectStatus:
-        row = self.rows.get(group_id)
+    def _check(self, peer: EndpointId, check: Request) -> DirectStatus:
+        row, membership = self.rows.get(group_id := check.group_id), self._node.groups.open.get(group_id)
+        if check.proof and membership and not (row and row.state != "kept"):
+            proof = key_proof(membership.group.keys.secret[ID_BYTES:], peer)
+            if not compare_digest(check.proof, proof):
+                self._refuse("wrong-key", _named([group_id]))
+                return DirectStatus.NOT_LISTENING
         if not self._serves(peer, group_id) or (row and row.state != "kept"):
             return DirectStatus.NOT_LISTENING
         return DirectStatus.BUSY if row and self._is_full(row) else DirectStatus.DELIVERED
@@ -197,9 +233,11 @@ class Enrolled:
         if row := self.rows.get(group_id):
             is_taken = request.step is Step.ASK or await self._renew(row, request)
             return is_taken or self._refuse("conflict" if self._space else "starting")
+        if unclaimed := self.unclaimed.get(group_id):
+            return request.step is Step.ASK or await self._adopt(peer, request, unclaimed)
         # A quota or an expiry would delete the data of a room that is, or was, in the operator's file.
         if has_data or node.topics.find(group_id):
-            return self._serves(peer, group_id) or self._refuse("conflict")
+            return self._serves(peer, group_id) or self._refuse("conflict", _named([group_id]))
         if not (connection := node.peers.connection(peer)):
             return False
         if group_id in self._deleted:
@@ -213,11 +251,34 @@ class Enrolled:
             quota_bytes, now_ms = self._terms.quota_bytes or QUOTA_BYTES, node.context.wall_ms()
             self._add(row := Row(group_id, request.access_key, peer, network, quota_bytes, now_ms, "waiting"))
             try:
-                with self._change(row):
-                    await self._call(self._table.add, row)
+                with self._change(group_id):
+                    await self._call(self._register.enrol, row)
                     await self._join(row, request.seed)
             finally:
                 node.enrolment.start_task(partial(self._await_admission, row))
+        return True
+
+    async def _adopt(self, peer: EndpointId, offer: Request, unclaimed: Unclaimed) -> bool:
+        """Serve a group again. It is never `waiting`, as that would erase it after a failure."""
+        node, group_id = self._node, offer.group_id
+        if not unclaimed.is_claimed_by(offer):
+            return self._refuse("wrong-key", _named([group_id]))
+        if not self._resumed.is_set():
+            return self._refuse("starting")
+        connection, quota_bytes = node.peers.connection(peer), unclaimed.quota_bytes(self._terms.quota_bytes)
+        network = network_of(connection) if connection else None
+        row = Row(group_id, offer.access_key, peer, network, quota_bytes, node.context.wall_ms(), "kept")
+        with self._change(group_id):
+            try:
+                await self._join(row, offer.seed)
+                await self._call(self._register.enrol, row)
+            except SidecarError:
+                with suppress(UnknownTopic):
+                    await node.topics.release(group_id)
+                raise
+            del self.unclaimed[group_id]
+            self._add(row)
+        _log.info("group %s is served again", group_id.short())
         return True
 
     async def _renew(self, row: Row, offer: Request) -> bool:
@@ -226,7 +287,7 @@ class Enrolled:
         if not (membership and compare_digest(offer.access_key, row.access_key)):
             return False
         if not membership.group.is_in and membership.group.keys.ticket != offer.seed:
-            with self._change(row):
+            with self._change(row.group_id):
                 await self._join(row, offer.seed)
         return True
 
@@ -297,7 +358,7 @@ class Enrolled:
             with _logged():
                 if membership and membership.group.is_in:
                     await membership.commit()
-                    await self._call(self._table.move, row.group_id, "kept")
+                    await self._call(self._register.enrol, dataclasses.replace(row, state="kept"))
                     self._allowances.count(row, -1)
                     row.state = "kept"
                     self._allowances.count(row, 1)
@@ -309,32 +370,54 @@ class Enrolled:
     async def _erase(self, row: Row, *, is_refused: bool) -> None:
         if row.group_id in self._changing:  # All callers come again.
             return
-        with self._change(row):
+        node, group_id = self._node, row.group_id
+        with self._change(group_id):
             if row.state == "expired":
-                await self._call(self._table.move, row.group_id, "waiting")
-                with suppress(
-                    UnknownTopic
-                ):  # A paused keeper says no farewell, so the log goes on listing it.
-                    await self._node.topics.leave(row.group_id, forget=False)
-            with suppress(UnknownTopic):
-                await self._node.topics.leave(row.group_id)
-            await self._call(self._table.move, row.group_id, "deleted" if is_refused else None)
-            self._forget(row)
+                with suppress(StorageError):  # On a full disk, only erasing makes room for the table.
+                    await self._call(self._table.move, group_id, "waiting")
+                # A paused keeper says no farewell, so the log goes on listing it.
+                with suppress(UnknownTopic):
+                    await node.topics.leave(group_id, forget=False)
+            try:
+                await node.topics.leave(group_id)
+            except UnknownTopic:  # It was never joined, or an earlier attempt has stopped halfway.
+                if row.state != "waiting" or await self._call(is_stored, self._folder, group_id):
+                    await self._call(remove_files, self._profile, group_id)
+                    await node.room_files.erase(group_id)
             if is_refused:
-                self._deleted.add(row.group_id)
+                await self._call(self._register.decide, group_id, "deleted")
+                self._deleted.add(group_id)
+            else:
+                await self._call(self._register.forget, group_id)
+            self._forget(group_id)
+
+    async def _follow_bans(self) -> None:
+        """Do what `rooms --delete` and `--allow` have saved."""
+        bans = await self._call(self._register.bans)
+        self._deleted = set(bans)
+        for group_id in [one for one in bans if bans[one] == "deleting"]:
+            if group_id in self.unclaimed and group_id not in self._changing:
+                self._doom(group_id)
+            if row := self.rows.get(group_id):
+                with _logged():
+                    await self._erase(row, is_refused=True)
+
+    async def _settle(self) -> None:
+        if self._register.is_behind:
+            with _logged():
+                await self._call(
+                    self._register.settle, {one: row.quota_bytes for one, row in self.rows.items()}
+                )
 
     async def _watch(self) -> None:
         while True:
             for _ in range(int(MEASURE_S / POLL_S)):
                 await anyio.sleep(POLL_S)
                 with _logged():
-                    for doomed in await self._call(self._table.read, "deleting"):
-                        if row := self.rows.get(doomed.group_id):
-                            await self._erase(row, is_refused=True)
-                    if self._deleted:  # `rooms --allow` may have lifted a ban.
-                        self._deleted = await self._call(self._table.banned)
+                    await self._follow_bans()
                     if self._expiry:
                         await self._expiry.save_visits()
+            await self._settle()
             with _logged():
                 await self._measure()
             if self._expiry:
@@ -365,7 +448,8 @@ class Enrolled:
         if full := [*filter(self._has_used_quota, kept)]:
             self._refuse("quota", _named(full))
         self._files_bytes = await index.run(index.held_bytes)
-        size, used, now_ms = 0, [], node.context.wall_ms()
+        size, used = sum(one.size_bytes for one in self.unclaimed.values()), []
+        now_ms = node.context.wall_ms()
         for group_id, row in self.rows.items():
             if membership := node.groups.open.get(group_id):
                 copies = node.history.open.get(group_id), node.shared_states.open.get(group_id)
@@ -378,7 +462,9 @@ class Enrolled:
         space, had_space = await self._call(space_at, self._folder, size), self._has_space
         limit = OPEN_BELOW * min(self._terms.total_bytes or inf, space.free - space.reserve)
         self._has_space = size < limit
-        self._space = {"groups_full": len(full), "used_bytes": size, "limit_bytes": ceil(max(0, limit))}
+        self._space = {"groups_full": len(full), "used_bytes": size}
+        if limit < inf:  # A disk without a free byte looks like one that does not tell.
+            self._space["limit_bytes"] = ceil(max(0, limit))
         if had_space and not self._has_space:
             _log.warning("%s", REASONS["total"])
         if used:
@@ -389,18 +475,24 @@ class Enrolled:
         self._allowances.count(row, 1)
         self._node.room_files.rooms.index.apart.add(row.group_id)
 
-    def _forget(self, row: Row) -> None:
-        del self.rows[row.group_id]
-        self._allowances.count(row, -1)
-        self._node.room_files.rooms.index.apart.discard(row.group_id)
+    def _doom(self, group_id: TopicId) -> None:
+        """Give a deleted group without a row one in memory, by which it is erased."""
+        self.unclaimed.pop(group_id, None)
+        self._add(Row(group_id, b"", b"", None, 0, 0, "deleting"))
+
+    def _forget(self, group_id: TopicId) -> None:
+        self.unclaimed.pop(group_id, None)
+        if row := self.rows.pop(group_id, None):
+            self._allowances.count(row, -1)
+        self._node.room_files.rooms.index.apart.discard(group_id)
 
     @contextmanager
-    def _change(self, row: Row) -> Iterator[None]:
-        self._changing.add(row.group_id)
+    def _change(self, group_id: TopicId) -> Iterator[None]:
+        self._changing.add(group_id)
         try:
             yield
         finally:
-            self._changing.discard(row.group_id)
+            self._changing.discard(group_id)
 
     async def _call(self, job: Callable[..., _T], *arguments: object) -> _T:
         return await anyio.to_thread.run_sync(job, *arguments, limiter=self._thread)

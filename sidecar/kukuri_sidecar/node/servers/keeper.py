@@ -178,7 +178,7 @@ class Keeper:
     async def start(self, topics: Sequence[KeptTopic], terms: Terms) -> list[str]:
         """Do the first ``keep``, and serve the enrolled groups. Raises StorageError or InvalidConfig."""
         if profile := self._node.profile:
-            self._enrolled = Enrolled(self._node, profile.path, terms, self._refusals)
+            self._enrolled = Enrolled(self._node, profile, terms, self._refusals)
             await self._enrolled.load()
         problems = await self.keep(topics)
         if problems and not (self.topic_ids or terms.is_open or self.enrolled_count):
@@ -212,7 +212,7 @@ class Keeper:
     @property
     def enrolled_count(self) -> int:
         """The number of enrolled groups, which ``topic_ids`` leaves out."""
-        return len(self._enrolled.rows) if self._enrolled else 0
+        return len(self._enrolled.rows) + len(self._enrolled.unclaimed) if self._enrolled else 0
 
     @property
     def topic_ids(self) -> list[TopicId]:
@@ -242,7 +242,9 @@ class Keeper:
             request = self._request(topic)
             try:
                 if self._enrolled:
-                    await self._enrolled.hand_over(topic.topic_id)
+                    await self._enrolled.hand_over(
+                        topic.topic_id, is_group=isinstance(topic.source, GroupInvitation)
+                    )
                 await self._node.topics.join(request)
             except LimitReached:
                 most = self._node.context.config.limits.topics

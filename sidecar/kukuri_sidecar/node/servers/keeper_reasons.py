@@ -9,7 +9,10 @@ REASONS = {
     "max-topics": "no new groups are taken, as all places are used; raise --max-topics, delete groups, or "
     "add a keeper",
     "conflict": "the offered group is here already, but not for this caller or not served now; `rooms` lists "
-    "what is here",
+    "what is here, and after `rooms --delete` a room that was never marked as enrolled can enrol",
+    "wrong-key": "a caller has another access key than the one that was first offered for its group; anybody "
+    "can cause this, so act only if the group's members get keeper_refused: put a keeper's invitation from "
+    "them into --invitations, or else run `rooms --delete` and `rooms --allow`",
     "error": "an offered group could not be taken",
     "quota": "a group's messages or state have filled their part of the quota, so not all that is new is "
     "kept; raise --quota, or delete the group",
@@ -31,6 +34,10 @@ OTHER_IDENTITY = (
     "enrolled groups have admitted another keeper id but never this one, so they are not served and the old "
     "ticket does not work; stop the keeper and put its old identity.json back, or else give the apps the new "
     "ticket and delete these groups with `rooms --delete`"
+)
+UNCLAIMED = (
+    "enrolled.sqlite lacks enrolled groups, as it was lost or replaced by an older copy; their data stays, "
+    "and each is served again when one of its members connects"
 )
 # Key: the setting by which the pool of peers has refused.
 OF_SETTING = {

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import product
 from pathlib import Path
 
-from kukuri_sidecar.errors import InvalidConfig
+from kukuri_sidecar.errors import InvalidConfig, StorageError
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.blobs.blobs import FOLDER
 from kukuri_sidecar.node.blobs.store import Store
@@ -75,13 +75,7 @@ def delete(folder: Path, topic_id: TopicId, storage_key: bytes | None = None) ->
             raise InvalidConfig(
                 "this is a member's profile, not a keeper's: leave the room in its application"
             )
-        # Files go first, as the changes below need space on the disk.
-        sealed = sealed_folder(folder / SEALED_FOLDER, topic_id)
-        for file in sealed_files(sealed):
-            file.unlink()
-        with suppress(OSError):
-            sealed.rmdir()
-        profile.remove(*names)
+        remove_files(profile, topic_id)  # They go first, as the changes below need space on the disk.
         store = Store(folder / FOLDER, lambda: 0)
         store.load()
         begun = [BlobHash.from_hex(one.hash) for one in store.unfinished.values()]
@@ -90,6 +84,20 @@ def delete(folder: Path, topic_id: TopicId, storage_key: bytes | None = None) ->
         memory.save_traces([one for one in memory.traces() if one.topic_id != topic_id.hex()])
         if (folder / INDEX_FILE).exists():
             Index(Disk(profile), wall_ms).erase_offline(topic_id)
+
+
+def remove_files(profile: Profile, topic_id: TopicId) -> None:
+    """Delete the log, databases and sealed files of a topic that is not joined. Raises StorageError."""
+    sealed = sealed_folder(profile.path / SEALED_FOLDER, topic_id)
+    try:
+        for file in sealed_files(sealed):
+            file.unlink()
+        names = [file.name for one, file in _topic_files(profile.path) if one == topic_id]
+    except OSError as exc:
+        raise StorageError(f"cannot delete a file: {exc.strerror}", operation="delete") from exc
+    with suppress(OSError):
+        sealed.rmdir()
+    profile.remove(*names)
 
 
 def _topic_files(folder: Path) -> Iterator[tuple[TopicId, Path]]:

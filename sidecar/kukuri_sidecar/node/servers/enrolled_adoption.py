@@ -1,0 +1,51 @@
+"""The enrolled groups whose rows are lost. Their data stays as it is until somebody offers the same key."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import astuple
+from hmac import compare_digest
+from pathlib import Path
+from typing import NamedTuple
+
+from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.servers.enrolled_marks import Mark, hash_key
+from kukuri_sidecar.node.servers.enrolled_register import Entry
+from kukuri_sidecar.node.servers.enrolled_table import FILES_PART, HISTORY_PART, STATE_PART
+from kukuri_sidecar.node.servers.kept_rooms import Sizes, is_stored, measure
+from kukuri_sidecar.wire.enrolment import Request
+from kukuri_sidecar.wire.ids import TopicId
+
+
+class Unclaimed(NamedTuple):
+    """One such group. It is not joined, so its sizes do not change."""
+
+    mark: Mark
+    sizes: Sizes
+
+    @property
+    def size_bytes(self) -> int:
+        """What it takes on the disk."""
+        return sum(astuple(self.sizes))
+
+    def is_claimed_by(self, offer: Request) -> bool:
+        """The stored log may be too old to tell who is a member, and the right key does no harm."""
+        return compare_digest(hash_key(offer.group_id, offer.access_key), self.mark.key_hash)
+
+    def quota_bytes(self, wished: int | None) -> int:
+        """Return a quota that cuts nothing. The mark's may be too low if 0.8.0 has raised it since."""
+        history, state, files = astuple(self.sizes)
+        stored: int = max(history * HISTORY_PART, state * STATE_PART, files * FILES_PART)
+        return max(self.mark.quota_bytes, wished or 0, stored)
+
+
+def find_unclaimed(folder: Path, entries: Mapping[TopicId, Entry]) -> dict[TopicId, Unclaimed]:
+    """Return those that have data. It blocks, and raises StorageError."""
+    marks = {one: entry.claim for one, entry in entries.items() if entry.standing == "unclaimed"}
+    try:
+        sizes = measure(folder)[0] if marks else {}
+        return {
+            one: Unclaimed(mark, sizes[one]) for one, mark in marks.items() if mark and is_stored(folder, one)
+        }
+    except OSError as exc:
+        raise StorageError(f"cannot list the folder: {exc.strerror}", operation="read") from exc
