@@ -1,8 +1,10 @@
 """A keeper whose disk is full, whose table is older or lost, or that has a wrong key."""
 
+import json
 import os
 import shutil
 from asyncio import sleep
+from dataclasses import replace
 
 import pytest
 
@@ -35,6 +37,7 @@ from kukuri_sidecar.node.servers.keeper_reasons import REASONS, UNCLAIMED
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.wire.enrolment import Request, Step, key_proof
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from sim.town.host import node
 from sim.town.keeper import serve
 from sim.town.system import full_disk
 from sim.town.town import in_town
@@ -543,3 +546,73 @@ async def test_rooms_deletes_no_room_that_is_in_the_file_or_that_a_running_keepe
     with pytest.raises(UnusableInput, match="remove line 1"):
         rooms(served.laptop._profile, delete=topic, invitations=str(served.file))
     assert (stored(served), marks(served)) == ({topic}, {})
+
+
+@in_town
+async def test_a_deletion_waits_for_a_change_that_is_under_way(town):
+    ada = await app(town, served := await open_keeper(town))
+    topic = await enrolled(ada, served)
+    with served._keeper._enrolled._change(TopicId.from_hex(topic)):
+        rooms(served.laptop._profile, delete=topic)
+        await sleep(5)
+        assert stored(served) == {topic}
+    await sleep(5)
+    assert stored(served) == set()
+
+
+async def counter_of(town):
+    """Return a keeper's count of days, by which Ada's group is due while Ben stays connected."""
+    served = await open_keeper(town)
+    ada, ben = await app(town, served), await app(town, served)
+    topic, _ = await enrolled(ada, served), await enrolled(ben, served)
+    await ada.laptop.quit()
+    await sleep(31)
+    town.skip_days(1)
+    desk = served._keeper._enrolled
+
+    async def count(*steps_s):
+        counter = expiry.Expiry(desk._node, desk.rows, 1, desk._table, desk._call)
+        with served.laptop._running():
+            for passed_s in steps_s:
+                await counter.count(passed_s)
+        return counter
+
+    return served, count, desk.rows[TopicId.from_hex(topic)]
+
+
+@in_town
+async def test_only_a_kept_group_expires(town):
+    _, count, row = await counter_of(town)
+    counter, states = await count(0, DAY_S), ("kept", "waiting", "deleting")
+    assert [counter.is_due(replace(row, state=one)) for one in states] == [True, False, False]
+
+
+@in_town
+async def test_a_caller_who_names_a_group_may_be_a_member_whom_its_log_lacks(town):
+    _, count, row = await counter_of(town)
+    (counter := await count(0, DAY_S)).called(EndpointId(bytes(32)))
+    assert counter.is_due(row)
+    counter.called(EndpointId(bytes(32)), row.group_id)
+    assert not counter.is_due(row)
+
+
+@in_town
+async def test_the_count_of_a_group_that_is_not_served_starts_again_with_the_keeper(town, monkeypatch):
+    monkeypatch.setattr(expiry, "SAVE_S", 1)
+    served, count, row = await counter_of(town)
+    await count(0, DAY_S)
+    assert (await count(0)).is_due(row)
+    with served.laptop._running():
+        await served.laptop.sidecar.node.topics.leave(row.group_id, forget=False)
+    assert not (await count(0)).is_due(row)
+
+
+@in_town
+async def test_deleting_a_room_leaves_what_the_host_holds_and_the_limits_of_other_rooms(town):
+    async with node(town, data_dir=(folder := town.new_folder())) as ada:
+        topic, other = [await ada.laptop.join(topic=name, history={}, remember=False) for name in "ab"]
+        photo = await share(ada, topic, b"a rose")
+    rooms(folder, delete=topic)
+    traces = json.loads((folder / "topic-traces.json").read_text())["traces"]
+    assert [one["topic_id"] for one in traces] == [other]
+    assert (folder / "blobs" / f"{photo['hash']}.json").exists()
