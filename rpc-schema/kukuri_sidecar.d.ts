@@ -600,9 +600,9 @@ export interface Components {
 export interface Config {
   /** Peers to connect to at the start, and to ask in every topic: endpoint ids, `<id>@host:port` or tickets. Default: []. */
   bootstrap_peers?: Array<string>;
-  /** Tickets of keepers that run with `--enrol`. Each group that this node creates, and its account, gets `keeper_copies` of them. A web page cannot set this. Default: []. */
+  /** Tickets of keepers that run with `--enrol`. Each group that this node creates, and its account, gets `keeper_copies` of them. A keeper copies files from those that it names here. A web page cannot set this. Default: []. */
   keepers?: Array<string>;
-  /** Tickets of keepers that are being replaced. `account.join` still asks them, but they get no new groups, and their groups are enrolled at `keepers`. A web page cannot set this. Default: []. */
+  /** Tickets of keepers that are being replaced. `account.join` still asks them, but they get no new groups, and their groups are enrolled at `keepers`. A keeper copies files from those that it names here. A web page cannot set this. Default: []. */
   former_keepers?: Array<string>;
   /** How many of `keepers` each enrolled group and the account want. Lowering it removes no keeper. A web page cannot set this. Default: 1. */
   keeper_copies?: number;

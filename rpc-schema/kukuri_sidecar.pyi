@@ -566,9 +566,9 @@ class Config(TypedDict, total=False):
     bootstrap_peers: list[str]
     """Peers to connect to at the start, and to ask in every topic: endpoint ids, `<id>@host:port` or tickets."""
     keepers: list[str]
-    """Tickets of keepers that run with `--enrol`. Each group that this node creates, and its account, gets `keeper_copies` of them. A web page cannot set this."""
+    """Tickets of keepers that run with `--enrol`. Each group that this node creates, and its account, gets `keeper_copies` of them. A keeper copies files from those that it names here. A web page cannot set this."""
     former_keepers: list[str]
-    """Tickets of keepers that are being replaced. `account.join` still asks them, but they get no new groups, and their groups are enrolled at `keepers`. A web page cannot set this."""
+    """Tickets of keepers that are being replaced. `account.join` still asks them, but they get no new groups, and their groups are enrolled at `keepers`. A keeper copies files from those that it names here. A web page cannot set this."""
     keeper_copies: int
     """How many of `keepers` each enrolled group and the account want. Lowering it removes no keeper. A web page cannot set this."""
     offline: bool

@@ -1,18 +1,23 @@
 """A keeper copies a group's files from the keepers that its operator names, and a removal warns."""
 
+import json
 import sqlite3
 from asyncio import sleep
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 
 from e2e.groups import bring, create, invite, say
 from e2e.kept_files import PICTURE, absent, fetch, kept, naming, share, share_private
 from kits.calls import calls_of
+from kukuri_sidecar.net.http_server import HttpRequest
 from kukuri_sidecar.node.groups.warnings import KEEPERS_FILES
 from kukuri_sidecar.node.room_files.answers import Answers
 from kukuri_sidecar.node.room_files.constants import INDEX_FILE
 from kukuri_sidecar.node.room_files.index import Index, wanted_files
+from kukuri_sidecar.node.servers.status import Status
+from kukuri_sidecar.terminal import rooms
 from sim.devices import b64
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
@@ -212,6 +217,30 @@ async def test_the_count_follows_the_files_and_costs_nothing_while_they_rest(tow
     monkeypatch.setattr(Index, "_count_wanted", lambda index: counts.append(index) or count(index))
     await sleep(90)
     assert (wanted(box), counts) == (1, [])
+
+
+@in_town
+async def test_the_metrics_and_rooms_show_the_wanted_files(town, capsys):
+    served = await serve(box := town.laptop(CONFIG, router="none"), enrol=True)
+    topic = await create(ada := await app(town, box))
+    await say(ada, topic, naming(absent(await share(ada, topic, PHOTO), 2)))
+    await sleep(10)
+    status = Status("keeper", "0")
+    status.watch([served._keeper])
+    reply = await status.answer(HttpRequest("GET", "/metrics", {}, b"", "127.0.0.1"))
+    assert b"\nkukuri_keeper_files_wanted 2\n" in reply.body
+
+    def listed(*, as_json):
+        unused = dict.fromkeys(("invitations", "banned", "allow", "delete", "storage_key"))
+        assert rooms.run(SimpleNamespace(data_dir=str(box._profile), json=as_json, **unused)) == 0
+        return capsys.readouterr().out
+
+    for is_running in (True, False):
+        if not is_running:
+            await box.quit()
+        assert [one["files_wanted"] for one in json.loads(listed(as_json=True))["rooms"]] == [2]
+        head, row = map(str.split, listed(as_json=False).splitlines())
+        assert (head[-3], row[-2]) == ("wanted", "2")
 
 
 @pytest.mark.parametrize("case", ["message", "value", "private", "unseen", "restart"])

@@ -7,7 +7,7 @@ import re
 import time
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import asdict, astuple
+from dataclasses import asdict
 from pathlib import Path
 
 from kukuri_sidecar.errors import ProfileInUse, ProfileLocked, SidecarError, StorageError
@@ -37,7 +37,7 @@ def run(arguments: argparse.Namespace) -> int:
             return _run_bans(folder, arguments)
         enrolled = _enrolled(folder)
         if not is_whole:
-            warn("warning: the index of files cannot be read, so those of public rooms are not counted")
+            warn("warning: the index of files cannot be read, so public and wanted files are not counted")
         if arguments.delete is not None:
             topic_id = _chosen(arguments.delete, rooms, "--delete", "room", "--json without --delete")
             if topic_id in lines:
@@ -56,7 +56,7 @@ def run(arguments: argparse.Namespace) -> int:
         raise UnusableInput(f"--data-dir: {exc.message}") from None
     except OSError as exc:
         raise UnusableInput(f"--data-dir: {exc.strerror}") from None
-    ordered = sorted(rooms.items(), key=lambda room: -sum(astuple(room[1])))
+    ordered = sorted(rooms.items(), key=lambda room: -sum(room[1].amounts))
     if arguments.json:
         rows = [
             {"topic_id": one.hex(), **asdict(sizes), "line": lines.get(one)}
@@ -70,12 +70,19 @@ def run(arguments: argparse.Namespace) -> int:
         ">history",
         ">state",
         ">files",
+        ">wanted",
         ">line" if lines else "",
         *(["last used"] if enrolled else []),
     )
     for one, sizes in ordered:
         used = [_date(enrolled[one])] if one in enrolled else []
-        table.add_row(one.hex()[:SHOWN_DIGITS], *map(amount, astuple(sizes)), str(lines.get(one, "")), *used)
+        table.add_row(
+            one.hex()[:SHOWN_DIGITS],
+            *map(amount, sizes.amounts),
+            str(sizes.files_wanted),
+            str(lines.get(one, "")),
+            *used,
+        )
     console().print(table if rooms else "no rooms")
     return 0
 

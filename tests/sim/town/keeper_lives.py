@@ -53,13 +53,16 @@ class Keeper:
     address: str = ""
     copy: object = None
     is_full: bool = False
+    config: dict = field(default_factory=dict)
+    expire: int | None = None
 
     async def start(self):
         """A full keeper has one place, which a room of its operator takes."""
         self.laptop.config = self.laptop.town.config(
-            CONFIG | {"limits": {"topics": 1 if self.is_full else 99}}
+            CONFIG | self.config | {"limits": {"topics": 1 if self.is_full else 99}}
         )
-        self.address = (await serve(self.laptop, enrol=True, topics=["own"] * self.is_full)).address
+        served = await serve(self.laptop, enrol=True, topics=["own"] * self.is_full, expire=self.expire)
+        self.address = served.address
 
 
 @dataclass(eq=False)

@@ -558,7 +558,8 @@ class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             max_length=MAX_KEEPERS,
             description="Tickets of keepers that run with `--enrol`. Each group that this node creates, and "
-            "its account, gets `keeper_copies` of them. A web page cannot set this.",
+            "its account, gets `keeper_copies` of them. A keeper copies files from those that it names "
+            "here. A web page cannot set this.",
         ),
     ] = []
     former_keepers: Annotated[
@@ -566,7 +567,8 @@ class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             max_length=MAX_KEEPERS,
             description="Tickets of keepers that are being replaced. `account.join` still asks them, but "
-            "they get no new groups, and their groups are enrolled at `keepers`. A web page cannot set this.",
+            "they get no new groups, and their groups are enrolled at `keepers`. A keeper copies files "
+            "from those that it names here. A web page cannot set this.",
         ),
     ] = []
     keeper_copies: Annotated[

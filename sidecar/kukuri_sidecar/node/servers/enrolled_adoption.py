@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import astuple
 from hmac import compare_digest
 from pathlib import Path
 from typing import NamedTuple
@@ -26,7 +25,7 @@ class Unclaimed(NamedTuple):
     @property
     def size_bytes(self) -> int:
         """What it takes on the disk."""
-        return sum(astuple(self.sizes))
+        return sum(self.sizes.amounts)
 
     def is_claimed_by(self, offer: Request) -> bool:
         """The stored log may be too old to tell who is a member, and the right key does no harm."""
@@ -34,7 +33,7 @@ class Unclaimed(NamedTuple):
 
     def quota_bytes(self, wished: int | None) -> int:
         """Return a quota that cuts nothing. The mark's may be too low if 0.8.0 has raised it since."""
-        history, state, files = astuple(self.sizes)
+        history, state, files = self.sizes.amounts
         stored: int = max(history * HISTORY_PART, state * STATE_PART, files * FILES_PART)
         return max(self.mark.quota_bytes, wished or 0, stored)
 

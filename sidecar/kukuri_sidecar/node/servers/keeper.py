@@ -193,6 +193,7 @@ class Keeper:
             "topics_limit": config.limits.topics,
             "devices": node.peers.connected,
             "devices_limit": config.max_peers,
+            "files_wanted": node.room_files.wanted_count,
             **(self._enrolled.figures() if self._enrolled else {}),
             "refusals_total": self._refusals.counts,
         }

@@ -19,7 +19,7 @@ from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.room_files.constants import INDEX_FILE, SEALED_FOLDER
-from kukuri_sidecar.node.room_files.index import Index, cached_bytes
+from kukuri_sidecar.node.room_files.index import Index, cached_bytes, wanted_files
 from kukuri_sidecar.node.room_files.shelves import bytes_at, sealed_files, sealed_folder
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_file import connect_read_only
@@ -38,6 +38,12 @@ class Sizes:
     history_bytes: int = 0
     state_bytes: int = 0
     files_bytes: int = 0
+    files_wanted: int = 0  # The number of files that the keeper has yet to fetch.
+
+    @property
+    def amounts(self) -> tuple[int, int, int]:
+        """The fields that are in bytes."""
+        return self.history_bytes, self.state_bytes, self.files_bytes
 
 
 def measure(folder: Path) -> tuple[dict[TopicId, Sizes], bool]:
@@ -52,6 +58,8 @@ def measure(folder: Path) -> tuple[dict[TopicId, Sizes], bool]:
         with suppress(FileNotFoundError), closing(connect_read_only(folder / INDEX_FILE)) as sql:
             for topic_id, size in cached_bytes(sql).items():
                 rooms[topic_id].files_bytes = size
+            for topic_id, count in wanted_files(sql).items():
+                rooms[topic_id].files_wanted = count
     except sqlite3.Error:
         is_whole = False
     for topic_id, sizes in rooms.items():
