@@ -616,3 +616,14 @@ async def test_deleting_a_room_leaves_what_the_host_holds_and_the_limits_of_othe
     traces = json.loads((folder / "topic-traces.json").read_text())["traces"]
     assert [one["topic_id"] for one in traces] == [other]
     assert (folder / "blobs" / f"{photo['hash']}.json").exists()
+
+
+@in_town
+async def test_an_expiry_that_a_member_comes_too_late_for_does_not_take_the_keeper_out(town):
+    ada = await app(town, served := await open_keeper(town, expire=1))
+    topic = await enrolled(ada, served)
+    (row := served._keeper._enrolled.rows[TopicId.from_hex(topic)]).state = "expired"
+    await sleep(31)
+    assert served._keeper._enrolled.rows.get(row.group_id) is not row
+    assert (await ada.call("group.members", topic_id=topic))["keepers"] == [served.endpoint_id]
+    await meets(ada, topic, served)
