@@ -21,7 +21,7 @@ DAY_S, EXPIRE_DAYS = 60, 2
 
 
 class OperatorLife(Life):
-    """Ada is the admin, and opens no file. Ben and Cem take turns to write and to read, each of them alone."""
+    """Ada is the admin, and opens no file. Ben and Cem take turns to write and to read, each alone."""
 
     async def begin(self):
         self.current = [await self._new_keeper() for _ in range(self.copies)]
@@ -94,7 +94,7 @@ class OperatorLife(Life):
             assert new.laptop.sidecar.node.room_files.wanted_count == 0
         for group in self.groups:
             result = await self.ada.host.call("group.remove", topic_id=group.id, endpoint_id=old.laptop.id)
-            if is_hasty and KEEPERS_FILES in result["note"]:
+            if is_hasty and KEEPERS_FILES in (result["note"] or ""):
                 self.files = [one for one in self.files if one[0] is not group]
                 self.seen["a warning of files"] += 1
         await sleep(5)

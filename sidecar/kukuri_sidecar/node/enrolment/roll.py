@@ -72,7 +72,8 @@ class Roll:
         group, topic = membership.group, membership.topic
         if not (topic.is_open and group.is_in) or group.keys.is_keeper:
             return {}
-        facts, found = self.facts(membership, lost)._replace(can_invite=can_invite), {}
+        facts = self.facts(membership, lost)._replace(can_invite=can_invite)
+        found: dict[EndpointId, Choice] = {}
         for key in self.listed:
             keeper = KeeperFacts(
                 is_current=key in self.current,

@@ -44,9 +44,10 @@ async def _was_asked(files: RoomFiles, topic_id: TopicId) -> bool:
     """A keeper of files asks each neighbour for references. With a full disk it stops, so any run counts."""
     if files.active and topic_id in files.active.open:
         return True
-    if not (
-        files.profile and await anyio.to_thread.run_sync(os.path.lexists, files.profile.path / INDEX_FILE)
-    ):
+    if files.profile is None:
+        return False
+    has_index = await anyio.to_thread.run_sync(os.path.lexists, files.profile.path / INDEX_FILE)
+    if not has_index:
         return False
     try:
         return bool(await files.rooms.index.run(files.rooms.index.cursor, topic_id, ACCESS))

@@ -100,7 +100,8 @@ class Enrolled:
         for group_id in self.unclaimed:  # The operator's rooms would push out its files.
             self._node.room_files.rooms.index.apart.add(group_id)
         self._deleted = {one for one in standings if standings[one] in BANNED}
-        if entries or await self._call(self._table.exists):
+        has_table = await self._call(self._table.exists)
+        if entries or has_table:
             self._own = {one for one in standings if standings[one] == "own"}
         await self._settle()
         if days := self._terms.expire_days:

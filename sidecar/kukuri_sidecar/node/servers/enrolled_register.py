@@ -22,7 +22,7 @@ from kukuri_sidecar.wire.ids import TopicId
 
 Standing = State | Literal["unclaimed", "allowed", "own"]
 Decision = Literal["deleting", "deleted", "allowed", "own"]
-BANNED = ("deleting", "deleted")
+BANNED: tuple[State, ...] = ("deleting", "deleted")
 # Key: what the operator has decided. Value: the state of the group's row, or None for no row.
 _ROW_OF: dict[Standing, State | None] = {
     "deleting": "deleting",
