@@ -5,6 +5,7 @@ import sqlite3
 from asyncio import sleep
 from contextlib import closing
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
@@ -13,9 +14,11 @@ from e2e.kept_files import PICTURE, absent, fetch, kept, naming, share, share_pr
 from kits.calls import calls_of
 from kukuri_sidecar.net.http_server import HttpRequest
 from kukuri_sidecar.node.groups.warnings import KEEPERS_FILES
+from kukuri_sidecar.node.room_files import index
 from kukuri_sidecar.node.room_files.answers import Answers
 from kukuri_sidecar.node.room_files.constants import INDEX_FILE
 from kukuri_sidecar.node.room_files.index import Index, wanted_files
+from kukuri_sidecar.node.servers import kept_rooms
 from kukuri_sidecar.node.servers.status import Status
 from kukuri_sidecar.terminal import rooms
 from sim.devices import b64
@@ -241,6 +244,29 @@ async def test_the_metrics_and_rooms_show_the_wanted_files(town, capsys):
         assert [one["files_wanted"] for one in json.loads(listed(as_json=True))["rooms"]] == [2]
         head, row = map(str.split, listed(as_json=False).splitlines())
         assert (head[-3], row[-2]) == ("wanted", "2")
+
+
+@in_town
+async def test_a_keeper_that_cannot_use_its_index_does_not_say_that_it_wants_nothing(town, capsys):
+    await serve(box := town.laptop(CONFIG, router="none"), enrol=True)
+    topic = await create(ada := await app(town, box))
+    await say(ada, topic, naming(absent(await share(ada, topic, PHOTO), 2)))
+    await sleep(10)
+    await ada.laptop.quit()
+    await box.quit()
+    error = sqlite3.OperationalError("disk I/O error")
+    error.sqlite_errorcode, error.sqlite_errorname = sqlite3.SQLITE_IOERR, "SQLITE_IOERR"
+    with (
+        patch.object(index, "SqliteFile") as file,
+        patch.object(kept_rooms, "connect_read_only", side_effect=error),
+    ):
+        file.return_value.create.side_effect = error
+        served = (await serve(box, enrol=True))._keeper
+        await sleep(10)
+        assert ("files_wanted" in served.figures(), "storage" in served.problems()) == (False, True)
+        unused = dict.fromkeys(("invitations", "banned", "allow", "delete", "storage_key"))
+        rooms.run(SimpleNamespace(data_dir=str(box._profile), json=True, **unused))
+        assert [one["files_wanted"] for one in json.loads(capsys.readouterr().out)["rooms"]] == [None]
 
 
 @pytest.mark.parametrize("case", ["message", "value", "private", "unseen", "restart"])

@@ -60,6 +60,7 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.json:
         rows = [
             {"topic_id": one.hex(), **asdict(sizes), "line": lines.get(one)}
+            | ({} if is_whole else {"files_wanted": None})
             | ({"used_ms": enrolled[one]} if one in enrolled else {})
             for one, sizes in ordered
         ]
@@ -79,7 +80,7 @@ def run(arguments: argparse.Namespace) -> int:
         table.add_row(
             one.hex()[:SHOWN_DIGITS],
             *map(amount, sizes.amounts),
-            str(sizes.files_wanted),
+            str(sizes.files_wanted) if is_whole else "?",
             str(lines.get(one, "")),
             *used,
         )
@@ -107,11 +108,13 @@ def _run_bans(folder: Path, arguments: argparse.Namespace) -> int:
     if arguments.allow is not None:
         ids = [topic_id := _chosen(arguments.allow, ids, "--allow", "banned group", "--banned")]
         # Data without a row would count as a room of the operator's.
-        if bans[topic_id] == "deleting" and _erase(
-            folder, topic_id, fitting_key(folder, arguments.storage_key)
-        ):
-            warn("kukuri-sidecar rooms: the keeper is still deleting this group: try again once it has run")
-            return EXIT_CODES["profile_in_use"]
+        if bans[topic_id] == "deleting":
+            obstacle = _erase(folder, topic_id, fitting_key(folder, arguments.storage_key))
+            if obstacle:
+                why = "" if isinstance(obstacle, ProfileInUse) else f" ({obstacle.message})"
+                advice = "try again once the keeper has run with some free space"
+                warn(f"kukuri-sidecar rooms: this group is not yet wholly deleted{why}: {advice}")
+                return EXIT_CODES["profile_in_use"]
         register.decide(topic_id, "allowed")
     if arguments.json:
         print_json({"banned" if arguments.banned else "allowed": [{"topic_id": one.hex()} for one in ids]})

@@ -63,7 +63,7 @@ TEXTS = {  # code: (message, remedy)
     "keeper_refused": (
         "A device in `keepers` answers, but has not taken this group, or no longer has it.",
         "Ask its operator whether it runs with `--enrol`, has space, and has not deleted the group. "
-        "If it has lost its data, an admin must enrol the group again.",
+        "If it has lost its data, the members offer it the group again by themselves.",
     ),
     "keeper_unreachable": (
         "A keeper of this room does not answer, so new messages may reach only the members who are online.",

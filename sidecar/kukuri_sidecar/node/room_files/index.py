@@ -104,6 +104,7 @@ class Index:
         self.apart: set[bytes] = set()  # The topics that have no part in a shared quota.
         # The files that all topics still want, as of the last flush. None until somebody needs the figure.
         self.wanted: int | None = None
+        self.has_failed = False  # Whether the last transaction has.
         self._disk = disk
         self._file = SqliteFile(disk.writer, INDEX_FILE, _SCHEMA)
         self._wall_ms = wall_ms
@@ -559,9 +560,9 @@ class Index:
         try:
             if not self._is_loaded:
                 self._file.create()
-            return self._file.transact(change)
+            result, self.has_failed = self._file.transact(change), False
         except ERRORS as exc:
-            self._is_loaded = False
+            self._is_loaded, self.has_failed = False, True
             if self._disk.profile and is_damage(exc):
                 _log.warning("the index of kept files is damaged, and is made anew")
                 with suppress(*ERRORS):
@@ -570,6 +571,7 @@ class Index:
             raise StorageError(
                 "the index of kept files cannot be used: check the disk", operation="write"
             ) from exc
+        return result
 
 
 def cached_bytes(sql: sqlite3.Connection) -> dict[TopicId, int]:

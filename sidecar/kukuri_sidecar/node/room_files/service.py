@@ -78,9 +78,11 @@ class RoomFiles(Service, StreamHandler):
         return self.active
 
     @property
-    def wanted_count(self) -> int:
-        """How many files a keeper knows of and has yet to fetch. It lags by a second, and reads no disk."""
-        return (self.active.index.wanted or 0) if self.active else 0
+    def wanted_count(self) -> int | None:
+        """How many files a keeper has yet to fetch, or None while the index fails. It lags by a second."""
+        if self.active is None:
+            return 0
+        return None if self.active.index.has_failed else self.active.index.wanted or 0
 
     def configure(self, config: Config) -> None:
         """Follow the lists of keepers."""

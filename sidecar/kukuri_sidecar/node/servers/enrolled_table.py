@@ -14,6 +14,7 @@ from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.servers.enrolled_marks import give_to_owner
 from kukuri_sidecar.node.storage.profile import FILE_MODE
 from kukuri_sidecar.node.storage.sealed_table import TABLE_FILE, opened_key, sealed_key
+from kukuri_sidecar.node.storage.sqlite_damage import is_damage
 from kukuri_sidecar.wire.ids import TopicId
 
 _SCHEMA = """
@@ -213,4 +214,5 @@ def _typed_errors() -> Iterator[None]:
         yield
     except (sqlite3.Error, OSError) as exc:
         reason = exc.strerror if isinstance(exc, OSError) else exc
-        raise StorageError(f"cannot use {TABLE_FILE}: {reason}", operation="write") from exc
+        advice = "; move that file away, which keeps the data and the bans" if is_damage(exc) else ""
+        raise StorageError(f"cannot use {TABLE_FILE}: {reason}{advice}", operation="write") from exc

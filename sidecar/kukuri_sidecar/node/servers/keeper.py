@@ -188,12 +188,13 @@ class Keeper:
     def figures(self) -> Figures:
         """Return the metrics for ``--status``."""
         node, config = self._node, self._node.context.config
+        wanted = node.room_files.wanted_count
         return {
             "topics": len(node.history.open),
             "topics_limit": config.limits.topics,
             "devices": node.peers.connected,
             "devices_limit": config.max_peers,
-            "files_wanted": node.room_files.wanted_count,
+            **({} if wanted is None else {"files_wanted": wanted}),
             **(self._enrolled.figures() if self._enrolled else {}),
             "refusals_total": self._refusals.counts,
         }
@@ -208,6 +209,8 @@ class Keeper:
             found["max-peers"] = "all places for devices are used; raise max_peers, or add a keeper"
         if profile and (trouble := profile.worst_trouble() or profile.last_trouble):
             found["storage"] = trouble.value
+        elif node.room_files.wanted_count is None:
+            found["storage"] = "the index of kept files cannot be used: free some space, or check the disk"
         return found
 
     @property
