@@ -107,13 +107,13 @@ export class State {
   watch(options = {}) {
     checkOptions("watch", options, ["prefix", "signal", "frozen"]);
     const { prefix = "", signal, frozen = false } = options;
-    return iterate(...this.#watch(prefixScope(checked(prefix), (params) => this.#page(params)), frozen, signal));
+    return iterate(...this.#watch(prefixScope(checked(prefix), (params) => this.#page(params)), { frozen }, signal));
   }
 
   /** See `follow` in unseen.mjs. */
-  [FOLLOW]({ scopeOf, frozen = false, signal, screen, patient }) {
+  [FOLLOW]({ scopeOf, signal, screen, patient, ...form }) {
     const scope = scopeOf((params) => patient(() => this.#page({ ...params, prefix: checked(params.prefix) })));
-    const [watch] = this.#watch(scope, frozen, signal, { run: () => patient(this.#node.run), isDeath: this.#node.isDeath });
+    const [watch] = this.#watch(scope, form, signal, { run: () => patient(this.#node.run), isDeath: this.#node.isDeath });
     if (screen && !signal.aborted) this.#screens.add(screen);
     signal.addEventListener("abort", () => this.#screens.delete(screen));
     const write = async (changes) => {
@@ -124,8 +124,8 @@ export class State {
     return { watch, write, isDeath: this.#node.isDeath };
   }
 
-  #watch(scope, frozen, signal, node = this.#node) {
-    const watch = new Watch(node, scope, frozen);
+  #watch(scope, form, signal, node = this.#node) {
+    const watch = new Watch(node, scope, form);
     const close = () => {
       signal?.removeEventListener("abort", close);
       this.#watches.delete(watch);

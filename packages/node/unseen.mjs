@@ -9,6 +9,10 @@ import { patiently } from "./stores/core.mjs";
  * @typedef {{ version: number, entries: RoomEntry[] }} Page
  * @typedef {(params: { prefix: string, limit?: number }) => Promise<Page>} ReadPage
  *
+ * @typedef {object} News A watch with `changes` gives all entries after each listing, and then only the changed ones.
+ * @property {boolean} isAll The entries replace all earlier ones.
+ * @property {RoomEntry[]} entries In key order. The value of a deleted one is `undefined`.
+ *
  * @typedef {object} Scope The keys of a watch.
  * @property {(key: string) => boolean} has
  * @property {(isWanted: () => boolean, known: Page | null) => Promise<Page[]>} list `known` is the view from before the scope grew.
@@ -20,7 +24,7 @@ import { patiently } from "./stores/core.mjs";
 
 /**
  * @param {Room} room
- * @param {{ scopeOf(page: ReadPage): Scope, signal: AbortSignal, frozen?: boolean, screen?: Screen }} options
+ * @param {{ scopeOf(page: ReadPage): Scope, signal: AbortSignal, changes?: boolean, screen?: Screen }} options
  * @returns {{ watch: Watch, write(changes: Change[]): Promise<number>, isDeath(error: unknown): boolean }}
  */
 export function follow(room, options) {
@@ -86,12 +90,13 @@ export class Unseen {
     answer.then(({ version }) => this.stored(write, version), takeBack);
   }
 
-  /** Ends with the watch. @param {(view: RoomEntry[], seen: C[]) => void} onView gets each view, and what no longer lies over it */
+  /** Ends with the watch. @param {(news: News, seen: C[]) => void} onView gets each view, and what no longer lies over it */
   async read(onView) {
     for (let next; !(next = await this.#watch.next()).done; ) {
       const seen = this.#reached.splice(0);
       for (const write of seen) this.drop(write);
-      onView(next.value, seen.flat());
+      // A room from an older package gives whole views even when asked for changes.
+      onView(Array.isArray(next.value) ? { isAll: true, entries: next.value } : next.value, seen.flat());
     }
   }
 }

@@ -1,6 +1,9 @@
 /** One loop over a part of a room's shared state. It keeps the latest view only, so a slow reader holds nothing up. */
 import { copyOf, freeze, isUnedited } from "./copies.mjs";
 
+/** @import { RoomEntry } from "./rooms.d.cts" */
+/** @import { News, Page } from "./unseen.mjs" */
+
 const RETRY_MS = 100;
 const REPAIR_TRIES = 600; // A damaged file cannot be read while it is repaired; a minute of that is an error.
 
@@ -20,7 +23,7 @@ export function prefixScope(prefix, page) {
 export class Watch {
   #node;
   #scope;
-  #isFrozen;
+  #newView;
   #view = null; // null until the reader asks, and after changes were lost
   #isLoading = false;
   #failures = 0;
@@ -31,11 +34,11 @@ export class Watch {
   #awaited = new Set();
   #hasGrown = false;
 
-  /** `scope` is a `Scope` of unseen.mjs. */
-  constructor(node, scope, isFrozen) {
+  /** `scope` is a `Scope` of unseen.mjs. With `changes` the reader gets `News`, which is always frozen, instead of whole views. */
+  constructor(node, scope, { frozen = false, changes = false } = {}) {
     this.#node = node;
     this.#scope = scope;
-    this.#isFrozen = isFrozen;
+    this.#newView = (run) => (changes ? new Changes(run) : new View(run, frozen));
   }
 
   /** Takes a `state.changed` of the process `run`. */
@@ -114,7 +117,7 @@ export class Watch {
       const known = this.#view?.isWhole && this.#view.run === run ? this.#view.asPage() : null;
       if (!known) this.#listing++;
       this.#hasGrown = false;
-      const view = (this.#view = new View(run, this.#isFrozen));
+      const view = (this.#view = this.#newView(run));
       const pages = await this.#scope.list(() => this.#view === view, known);
       if (run !== (await this.#node.run())) this.#view = null; // The pages may be of two processes.
       if (this.#view === view) view.fill(pages);
@@ -136,21 +139,18 @@ export class Watch {
   }
 }
 
-/** One listing and the changes since it began. Its pages are read at different versions, and overtake events. */
-export class View {
+/**
+ * One listing and the changes since it began. Its pages are read at different versions, and overtake events.
+ * A subclass holds the entries: `begin` gives it those of the pages, and `apply` each later one.
+ */
+class Listing {
   isBroken = false; // an event is missing, or the versions have begun anew
-  #isFrozen;
-  #entries = []; // in key order
-  #changes = new Map(); // key → its latest entry, until the reader asks; putting each in its place at once is quadratic
   #early = new Map(); // key → its latest { version, entry }, until the pages are here
   #listed = null; // the versions of the first and the last page
   #heard = null; // and those of the first and the last event
-  #hasNews = true;
-  #copies = []; // what the reader has got of each of the entries
 
-  constructor(run, isFrozen = false) {
+  constructor(run) {
     this.run = run;
-    this.#isFrozen = isFrozen;
   }
 
   hear(version, entries) {
@@ -158,16 +158,15 @@ export class View {
     this.#heard = { first: this.#heard?.first ?? version, last: version };
     for (const entry of entries) {
       if (!this.#listed) this.#early.set(entry.key, { version, entry });
-      else if (version > this.#listed.first) this.#apply(entry);
+      else if (version > this.#listed.first) this.apply(entry);
     }
     this.#checkStart();
   }
 
   fill(pages) {
-    this.#entries = pages.flatMap(({ entries }) => entries);
-    this.#copies = this.#entries.map((entry) => this.#copy(entry));
+    this.begin(pages.flatMap(({ entries }) => entries));
     this.#listed = { first: pages[0].version, last: pages.at(-1).version };
-    for (const { version, entry } of this.#early.values()) if (version > this.#listed.first) this.#apply(entry);
+    for (const { version, entry } of this.#early.values()) if (version > this.#listed.first) this.apply(entry);
     this.#early = null;
     if (this.#listed.last < this.#listed.first) this.isBroken = true;
     this.#checkStart();
@@ -180,6 +179,65 @@ export class View {
   /** Whether the entries are those of one version. */
   get isWhole() {
     return this.#listed !== null && !this.isBroken && this.version >= this.#listed.last;
+  }
+
+  #checkStart() {
+    if (this.#listed && this.#heard?.first > this.#listed.first + 1) this.isBroken = true;
+  }
+}
+
+/** Hands out all entries once, and then only those that have changed, so a change costs the same among any number of keys. */
+class Changes extends Listing {
+  /** @type {Map<string, RoomEntry>} */
+  #entries = new Map();
+  /** Each key's latest entry since `take`; null before the first. @type {Map<string, RoomEntry> | null} */
+  #changed = null;
+
+  /** @param {RoomEntry[]} entries */
+  begin(entries) {
+    for (const entry of entries) this.apply(entry);
+  }
+
+  /** @param {RoomEntry} entry */
+  apply(entry) {
+    const copy = freeze({ ...entry, value: copyOf(entry.value) });
+    if (entry.value !== undefined) this.#entries.set(entry.key, copy);
+    else if (!this.#entries.delete(entry.key)) return;
+    this.#changed?.set(entry.key, copy);
+  }
+
+  /** @returns {Page} */
+  asPage() {
+    return { version: this.version, entries: inKeyOrder(this.#entries) };
+  }
+
+  /** @returns {News | null} */
+  take(evenUnchanged = false) {
+    if (!this.isWhole || (this.#changed?.size === 0 && !evenUnchanged)) return null;
+    const news = { isAll: !this.#changed, entries: inKeyOrder(this.#changed ?? this.#entries) };
+    this.#changed = new Map();
+    return news;
+  }
+
+  undoEdits() {} // Frozen entries have none.
+}
+
+/** Hands out all entries each time. */
+export class View extends Listing {
+  #isFrozen;
+  #entries = []; // in key order
+  #changes = new Map(); // key → its latest entry, until the reader asks; putting each in its place at once is quadratic
+  #hasNews = true;
+  #copies = []; // what the reader has got of each of the entries
+
+  constructor(run, isFrozen = false) {
+    super(run);
+    this.#isFrozen = isFrozen;
+  }
+
+  begin(entries) {
+    this.#entries = entries;
+    this.#copies = entries.map((entry) => this.#copy(entry));
   }
 
   asPage() {
@@ -218,11 +276,7 @@ export class View {
     return wasEdited;
   }
 
-  #checkStart() {
-    if (this.#listed && this.#heard?.first > this.#listed.first + 1) this.isBroken = true;
-  }
-
-  #apply(entry) {
+  apply(entry) {
     const { key, value } = entry;
     if (value !== undefined) this.#changes.set(key, entry);
     else if (this.#entries[placeOf(this.#entries, key)]?.key === key) this.#changes.set(key, entry);
@@ -231,7 +285,7 @@ export class View {
   }
 
   #merge() {
-    const changes = [...this.#changes.values()].sort((one, other) => (isBefore(one.key, other.key) ? -1 : 1));
+    const changes = inKeyOrder(this.#changes);
     const [entries, copies] = [[], []];
     let from = 0;
     const keepUntil = (end) => {
@@ -251,6 +305,11 @@ export class View {
     [this.#entries, this.#copies] = [entries, copies];
     this.#changes.clear();
   }
+}
+
+/** @param {Map<string, RoomEntry>} entries */
+function inKeyOrder(entries) {
+  return [...entries.values()].sort((one, other) => (isBefore(one.key, other.key) ? -1 : 1));
 }
 
 /** Where `key` is, or belongs, among entries in key order. */

@@ -22,6 +22,7 @@ LONG = {
 FORKED = {
     "account",
     "backlog",
+    "changes",
     "diagnose",
     "early",
     "electron_guide",
@@ -49,7 +50,7 @@ FORKED = {
 # Of those, these and the long ones get the frozen program only in `make test-slow`, as many others start it.
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
-    *("early", "electron_guide", "packaged", "previews", "tables_edits"),
+    *("changes", "early", "electron_guide", "packaged", "previews", "tables_edits"),
 }
 SUFFIX = ".test.mjs"
 

@@ -25,8 +25,8 @@ export function followEntries(run, room, prefix) {
   const { watch } = follow(room, { scopeOf: (page) => prefixScope(prefix, page), signal: run.signal, screen });
   /** @type {Unseen<RoomEntry>} */
   const unseen = new Unseen(watch, () => prefix);
-  return unseen.read((next) => {
-    view = next;
+  return unseen.read(({ entries }) => {
+    view = entries;
     screen.redraw();
   });
 }

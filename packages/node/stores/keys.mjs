@@ -1,11 +1,10 @@
 /** Follows single keys of a room's state. They share one watch, so that all show the same version. */
-import { copyOf } from "../copies.mjs";
+import { copyOf, isUnedited } from "../copies.mjs";
 import { follow, Unseen } from "../unseen.mjs";
 import { isBefore } from "../watch.mjs";
-import { reuse } from "./core.mjs";
 
 /** @import { Room, RoomEntry } from "../rooms.d.cts" */
-/** @import { Page, ReadPage } from "../unseen.mjs" */
+/** @import { News, Page, ReadPage } from "../unseen.mjs" */
 /** @typedef {import("./core.mjs").Run<{ data: RoomEntry | undefined }>} Run */
 
 const READS_AT_ONCE = 16;
@@ -44,11 +43,12 @@ export class Keys {
   constructor(room) {
     this.#watch = follow(room, {
       signal: this.#stop.signal,
+      changes: true,
       scopeOf: (page) => ({ has: (key) => this.#listed.has(key), list: (isWanted, known) => this.#list(page, isWanted, known) }),
       screen: { add: (entries, answer) => this.#add(entries, answer), redraw: () => this.#show(this.#runs.keys()) },
     }).watch;
     this.#unseen = new Unseen(this.#watch);
-    this.#unseen.read((view) => this.#take(view)).catch((error) => this.#runs.forEach((run) => run.fail(error)));
+    this.#unseen.read((news, seen) => this.#take(news, seen)).catch((error) => this.#runs.forEach((run) => run.fail(error)));
   }
 
   /** Keys that nobody follows count too, as a component may mount before the write is seen. @param {RoomEntry[]} entries @param {Promise<any>} answer */
@@ -59,11 +59,11 @@ export class Keys {
     return keys.flatMap((key) => this.#runs.get(key) ?? []);
   }
 
-  /** @param {RoomEntry[]} view */
-  #take(view) {
-    this.#view = new Map(Array.from(this.#listed, (key) => [key, undefined]));
-    for (const entry of view) this.#view.set(entry.key, entry);
-    this.#show(this.#runs.keys());
+  /** @param {News} news @param {RoomEntry[]} seen */
+  #take({ isAll, entries }, seen) {
+    if (isAll) this.#view = new Map(Array.from(this.#listed, (key) => [key, undefined]));
+    for (const entry of entries) this.#view.set(entry.key, entry);
+    this.#show(isAll ? this.#runs.keys() : [...entries, ...seen].map(({ key }) => key));
   }
 
   /** @param {Iterable<string>} keys */
@@ -72,8 +72,8 @@ export class Keys {
       const run = this.#runs.get(key);
       if (!run || !this.#view.has(key)) continue;
       const entry = this.#unseen.of(key).at(-1) ?? this.#view.get(key);
-      const data = entry?.value === undefined ? undefined : reuse(run.get().data, entry);
-      if (data !== run.get().data || !this.#ready.has(run)) run.set({ data });
+      const data = entry?.value === undefined ? undefined : entry;
+      if (!isUnedited(data, run.get().data) || !this.#ready.has(run)) run.set({ data: copyOf(data) });
       this.#ready.add(run);
     }
   }

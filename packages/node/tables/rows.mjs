@@ -1,6 +1,6 @@
 /** The keys under a prefix by their home, with own writes on top. It knows no schema, and so has the cells of newer apps too. */
 import { follow, Unseen } from "../unseen.mjs";
-import { isBefore, prefixScope } from "../watch.mjs";
+import { prefixScope } from "../watch.mjs";
 import { changesOf, fits, homeOf, isKey, isRow, sizeOf, sum } from "./format.mjs";
 
 /** @import { Room, RoomEntry } from "../rooms.d.cts" */
@@ -22,8 +22,6 @@ export class Rows {
   sending = null;
   /** @type {Map<string, Map<string, RoomEntry>>} */
   #stored = new Map();
-  /** @type {RoomEntry[]} */
-  #view = [];
   /** @type {Part[]} */
   #queue = [];
   /** Rows whose creation has failed, and why. The edits that wait behind it would leave cells without a row. @type {Map<string, Error>} */
@@ -38,27 +36,19 @@ export class Rows {
   constructor(room, prefix, signal, onFailed) {
     this.#room = room;
     this.#prefix = prefix;
-    this.#state = follow(room, { scopeOf: (page) => prefixScope(prefix, page), signal, frozen: true });
+    this.#state = follow(room, { scopeOf: (page) => prefixScope(prefix, page), signal, changes: true });
     this.#unseen = new Unseen(this.#state.watch, homeOf);
     this.#onFailed = onFailed;
   }
 
   /** Ends with the room or the signal. @param {() => void} onView */
   watch(onView) {
-    return this.#unseen.read((next, seen) => {
-      const view = this.#view;
-      for (let old = 0, at = 0; old < view.length || at < next.length; ) {
-        if (view[old] === next[at]) {
-          old++;
-          at++;
-        } else if (at === next.length || (old < view.length && isBefore(view[old].key, next[at].key))) {
-          this.#note(view[old++].key);
-        } else {
-          if (view[old]?.key === next[at].key) old++;
-          this.#note(next[at].key, next[at++]);
-        }
+    return this.#unseen.read(({ isAll, entries }, seen) => {
+      if (isAll) {
+        for (const home of this.#stored.keys()) this.dirty.add(home);
+        this.#stored.clear();
       }
-      this.#view = next;
+      for (const entry of entries) this.#note(entry);
       for (const { key } of seen) this.dirty.add(homeOf(key));
       onView();
     });
@@ -120,13 +110,13 @@ export class Rows {
     return step;
   }
 
-  /** @param {string} fullKey @param {RoomEntry} [entry] */
-  #note(fullKey, entry) {
-    const key = fullKey.slice(this.#prefix.length);
+  /** @param {RoomEntry} entry */
+  #note(entry) {
+    const key = entry.key.slice(this.#prefix.length);
     if (!isKey(key)) return;
     const home = homeOf(key);
     const keys = this.#stored.get(home) ?? new Map();
-    if (entry) this.#stored.set(home, keys.set(key, entry));
+    if (entry.value !== undefined) this.#stored.set(home, keys.set(key, entry));
     else if (keys.delete(key) && keys.size === 0) this.#stored.delete(home);
     this.dirty.add(home);
   }

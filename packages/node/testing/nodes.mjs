@@ -7,13 +7,13 @@ import { isDeepStrictEqual } from "node:util";
 
 import { Kukuri } from "../client.mjs";
 import { until } from "./ports.mjs";
-import { command, env, initialize } from "./real_sidecar.mjs";
+import { command as usualCommand, env, initialize } from "./real_sidecar.mjs";
 
 export const config = { ...initialize.config, relay: { mode: "disabled" } };
 export const range = (length) => Array.from({ length }, (_, at) => at);
 export const eventually = (read, expected) => until(async () => isDeepStrictEqual(await read(), expected)).catch(async () => assert.deepEqual(await read(), expected));
 
-export async function startNodes(count) {
+export async function startNodes(count, command = usualCommand) {
   const folder = await mkdtemp(join(tmpdir(), "nodes-"));
   const nodes = await Promise.all(range(count).map((n) => Kukuri.open({ app: "test", dataDir: join(folder, `${n}`), config, command, env, firstPauseMs: 10 })));
   return { nodes, folder, close: () => Promise.all(nodes.map((node) => node.close())).then(() => rm(folder, { recursive: true })) };
