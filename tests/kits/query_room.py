@@ -12,6 +12,7 @@ from kukuri_sidecar.rpc.methods import filters
 from kukuri_sidecar.wire.access import SharedKeyAccess
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
+from kukuri_sidecar.wire.history import retraction_scope
 from kukuri_sidecar.wire.keys import SecretKey
 from sim.devices import Device
 
@@ -45,6 +46,19 @@ class Room(Device):
 
     async def retract(self, name: str) -> None:
         await self.member.history.retract(self.history, bytes.fromhex(name))
+
+    def take_back(self, number: int, author: int) -> None:
+        """Let another author retract its message."""
+        secret, store = SecretKey(author.to_bytes(32)), self.history.store
+        for _, old in list(store.numbered(secret.endpoint_id + (1).to_bytes(4), number, number)):
+            if message := parse_envelope(old) if old else None:
+                place = {"ts_ms": message.ts_ms, "session": 1, "seq": number}
+                content = SharedKeyAccess(self.keys).seal(
+                    *(secret, message_id(old), self.member.context.rng.getrandbits),
+                    scope=retraction_scope(self.topic_id),
+                    **place,
+                )
+                self.history.replace(content, tells_host=False, is_ours=False)
 
     async def count(self, **params) -> int:
         return (await self.call("topic.count", **params))["count"]

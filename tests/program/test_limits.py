@@ -42,6 +42,7 @@ OF_ONE = """
     node.history.queries.folds.MAX_MERGED
     node.history.queries.folds.MAX_KNOWN_EMOJIS
     node.history.queries.read_marks.MAX_CACHED_BYTES node.history.queries.read_marks.MAX_QUESTIONS
+    node.history.queries.read_marks.MAX_PLACES node.history.queries.known_counts.MAX_KNOWN_COUNTS
     node.blobs.records.MAX_PATHS node.blobs.providers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
     rpc.methods.blobs.MAX_INLINE_BYTES proto.presence.records.MAX_STATE_BYTES
     rpc.methods.blobs.max_bytes node.blobs.wanted.max_bytes

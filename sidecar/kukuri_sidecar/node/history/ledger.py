@@ -131,7 +131,12 @@ class Ledger:
         self.has_retracted = False
         self._shares = defaultdict[bytes, list[int]](lambda: [0, 0])
         self._changes: list[tuple[int, bytes, int]] = []
-        self.has_deleted = False
+        self.last_deleted = 0  # The highest arrival number among the deleted rows.
+
+    @property
+    def has_deleted(self) -> bool:
+        """Whether a row has been deleted."""
+        return self.last_deleted > 0
 
     def query(self, statement: str, values: Iterable[object] = ()) -> list[Values]:
         """Return the rows of a statement."""
@@ -191,7 +196,7 @@ class Ledger:
                 read = "SELECT envelope FROM entries WHERE arrival = ?"
                 self.lost[number] = self.sql.execute(read, (arrival,)).fetchone()[0]
         if stubs:
-            self.has_deleted = True
+            self.last_deleted = max(self.last_deleted, *(stub.arrival for stub in stubs))
             execute_in_bulk(
                 self.sql, "DELETE FROM entries WHERE arrival IN ({})", [stub[:1] for stub in stubs]
             )

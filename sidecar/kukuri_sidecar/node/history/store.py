@@ -26,6 +26,7 @@ from kukuri_sidecar.node.history.ledger import (
     read_source,
 )
 from kukuri_sidecar.node.history.retention import Retention
+from kukuri_sidecar.node.history.revisions import Revisions
 from kukuri_sidecar.node.history.side_table import SideTable
 from kukuri_sidecar.node.replication import sums
 from kukuri_sidecar.node.replication.sql_store import BYTES_PER_WORK, READ_BYTES, WORK_PER_QUERY, SqlStore
@@ -69,6 +70,7 @@ class HistoryStore(SqlStore):
         self.limits = limits
         self.wall_ms = wall_ms
         self.totals = Totals()
+        self.revisions = Revisions()
         self.on_commit: Callable[[], None] = lambda: None  # It is also called after a failure.
         # Arrival numbers: the last row that a commit has tried, and the last one that was fetched.
         self.tried = self.fetched = 0
@@ -96,6 +98,7 @@ class HistoryStore(SqlStore):
         self._sources.clear()
         self.looked_up = {}
         self.is_readable = True
+        self.revisions.void()
         self.totals = self._read_totals(Totals) or self.totals
         self.acked.load()
         for table in self.side_tables:
@@ -281,10 +284,28 @@ class HistoryStore(SqlStore):
             (SELECT substr(position, 7, 36) FROM entries WHERE arrival > ? AND arrival <= ?)"""
         return self._query(read, (arrival, edge or self._last)), edge
 
-    def first_arrival_after(self, position: bytes) -> int | None:
-        """Return the lowest arrival number among the saved messages that are sorted after a position."""
-        read = "SELECT min(+arrival) FROM entries INDEXED BY by_position WHERE kind = ? AND position > ?"
-        return next((one for (one,) in self._query(read, (Kind.MESSAGE, position))), None)
+    def arrived_before(self, position: bytes, limit: int = -1) -> int:
+        """Return up to which arrival number no saved message is sorted after a position.
+
+        Return 0 if ``limit`` messages are sorted after it.
+        """
+        read = """SELECT min(arrival), count(*) FROM
+            (SELECT arrival FROM entries INDEXED BY by_position WHERE kind = ? AND position > ? LIMIT ?)"""
+        for first, count in self._query(read, (Kind.MESSAGE, position, limit)):
+            if count != limit:
+                return int(first - 1) if count else self.totals.last
+        return 0
+
+    def positions_since(self, position: bytes, arrival: int, up_to: bytes, limit: int) -> list[bytes] | None:
+        """Return the saved positions up to ``up_to`` that are after ``position`` or came after ``arrival``.
+
+        Return None if that takes more than ``limit`` rows.
+        """
+        read = """SELECT position FROM entries INDEXED BY by_position
+                WHERE kind IN (0, 1) AND position > ? AND position <= ?
+            UNION ALL SELECT position FROM entries NOT INDEXED WHERE arrival > ? LIMIT ?"""
+        found = self._query(read, (position, up_to, arrival, limit + 1))
+        return [one for (one,) in found if one <= up_to] if len(found) <= limit else None
 
     def positions(self, source: bytes, last: int, limit: int) -> list[bytes]:
         """Return the saved positions of a source, from the number ``last`` down."""
@@ -489,6 +510,7 @@ class HistoryStore(SqlStore):
             if not overfills:
                 retention.evict()
             ledger.close()
+            self.revisions.deleting = ledger.last_deleted
             self.acked.write(sql, marks)
             for table, changes in beside:
                 table.write(sql, changes)
@@ -499,6 +521,7 @@ class HistoryStore(SqlStore):
             return ledger, rolling_below, retention.is_unfinished, again
 
         def done(outcome: tuple[Ledger, int, bool, list[Chore]] | None) -> None:
+            self.revisions.committed()
             if outcome:
                 ledger, self._rolling_below, is_unfinished, again = outcome
                 self._committed(ledger, rows)
@@ -551,6 +574,8 @@ class HistoryStore(SqlStore):
             if self.unsaved.get(number := row.position[TIME_BYTES:]) is row:  # unless retracted meanwhile
                 del self.unsaved[number]
                 self.unsaved_bytes -= len(row.content)
+            if row.arrival <= self.totals.last:  # It comes from another file.
+                self.revisions.void()
         self.totals = ledger.totals
         self.lost += (content for number, content in ledger.lost.items() if number not in self.acked)
 

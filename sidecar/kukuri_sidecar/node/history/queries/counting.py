@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
+from functools import partial
 
 from kukuri_sidecar.node.history.content import term_of
 from kukuri_sidecar.node.history.opening import Found
 from kukuri_sidecar.node.history.queries.index_lookup import Lookup
+from kukuri_sidecar.node.history.queries.known_counts import KnownCounts
 from kukuri_sidecar.node.history.queries.matching import Filter
 from kukuri_sidecar.node.history.queries.query import STEP_ROWS, Hit, Query
 from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
@@ -27,6 +29,7 @@ class Counting:
         self, history: TopicHistory, wanted: Filter, read: Mapping[bytes, int], *, others_only: bool
     ) -> None:
         self._history, self._wanted, self._read = history, wanted, read
+        self._read_stamp = hash(frozenset(read.items()))
         self._others_only = others_only or wanted.unread is not None
         self._query = Query(history, wanted)
 
@@ -52,34 +55,57 @@ class Counting:
 
     def _by_index(self, lookup: Lookup) -> Steps[Counts | None]:
         """Return None if the index was replaced meanwhile."""
-        query, counts = self._query, Counts()
-        for term, candidates in self._groups(lookup):
-            for arrivals in candidates:
-                if lookup.is_exact:
-                    counts[term] += len(arrivals)
-                for rows in () if lookup.is_exact else query.each(arrivals):
-                    counts.update(map(self._term, query.opened((yield from query.matching(rows)))))
-                    yield from query.breathe()
-                yield from query.breathe()
-                if not query.still_has(lookup):
+        counts = Counts()
+        for term, narrowed, mark in self._groups(lookup):
+            if lookup.is_exact:
+                for number in self._numbers(narrowed, mark):
+                    counts[term] += number
+                    if not (yield from self._goes_on(lookup)):
+                        return None
+                continue
+            for found in self._rows(narrowed, mark, time_of(self._history.store.start()), 0):
+                yield from self._add_matching([arrival for _, arrival in found], counts)
+                if not (yield from self._goes_on(lookup)):
                     return None
         return counts
 
-    def _groups(self, lookup: Lookup) -> Iterator[tuple[bytes | None, Iterable[list[int]]]]:
+    def _goes_on(self, lookup: Lookup) -> Steps[bool]:
+        yield from self._query.breathe()
+        return self._query.still_has(lookup)
+
+    def _add_matching(self, arrivals: list[int], counts: Counts) -> Steps[None]:
+        query = self._query
+        for rows in query.each(arrivals):
+            counts.update(map(self._term, query.opened((yield from query.matching(rows)))))
+            yield from query.breathe()
+
+    def _groups(self, lookup: Lookup) -> Iterator[tuple[bytes | None, Lookup, str | None]]:
+        """Yield each value of ``by`` with its look-up and its mark."""
         by, unread = self._wanted.by, self._wanted.unread
         if by is None or by not in lookup.keys.fields:
-            yield None, self._candidates(lookup, unread if isinstance(unread, str) else None)
+            yield None, lookup, unread if isinstance(unread, str) else None
             return
         for term in sorted(filter(None, self._wanted.where[by])):
             mark = unread if unread is None or isinstance(unread, str) else unread[term]
-            yield term, self._candidates(lookup.with_term(by, term), mark)
+            yield term, lookup.with_term(by, term), mark
 
-    def _candidates(self, lookup: Lookup, mark: str | None) -> Iterable[list[int]]:
+    def _numbers(self, lookup: Lookup, mark: str | None) -> Iterator[int]:
+        question = hash((lookup.question, mark, self._others_only))
+        basis, rows = partial(self._basis, mark), partial(self._rows, lookup, mark)
+        return self._history.part(KnownCounts).count(question, basis, lookup.until, rows)
+
+    def _basis(self, mark: str | None) -> int:
+        """A new secret opens entries in their places."""
+        history = self._history
+        read = self._read_stamp if mark is None else history.part(ReadMarks).stamp(self._wanted, mark)
+        return hash((read, history.topic.access.secret_count))
+
+    def _rows(
+        self, lookup: Lookup, mark: str | None, start_ms: int, since: int
+    ) -> Iterator[list[tuple[int, int]]]:
         if mark is None:
-            start_ms = time_of(self._history.store.start())
-            return lookup.unread(start_ms, self._read, others_only=self._others_only)
-        found = self._history.part(ReadMarks).unread_rows(lookup, self._wanted, mark)
-        return ([arrival for _, arrival in some] for some in found)
+            return lookup.unread(start_ms, since, self._read, others_only=self._others_only)
+        return self._history.part(ReadMarks).unread_rows(lookup, self._wanted, mark, start_ms, since)
 
     def _term(self, found: Found) -> bytes | None:
         return None if self._wanted.by is None else term_of(found.content.field(self._wanted.by))

@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 
 from kukuri_sidecar.node.history.queries.index_keys import ID_BYTES, Keys, id_column
@@ -80,9 +80,30 @@ class Lookup:
         edge_ms = found[-1][0] if len(found) == size else None
         return [arrival for time_ms, arrival, passes in found if passes and time_ms != edge_ms], edge_ms
 
-    def unread(self, start_ms: int, read: Mapping[bytes, int], *, others_only: bool) -> Iterator[list[int]]:
-        """Yield the arrival numbers of each author's unread messages, after every statement."""
+    def unread(
+        self, start_ms: int, since: int, read: Mapping[bytes, int], *, others_only: bool
+    ) -> Iterator[list[tuple[int, int]]]:
+        """Yield time and arrival number of each author's unread messages, after every statement.
+
+        With ``since``, it goes through all that has arrived after that number instead.
+        """
         marks = {self.keys.name(author): time_ms for author, time_ms in read.items()}
+
+        def read_until_ms(author: int) -> int:
+            return _MOST if others_only and author & 1 else max(start_ms - 1, marks.get(author & ~1, -1))
+
+        return self._unread_since(since, read_until_ms) if since else self._unread(start_ms, read_until_ms)
+
+    def _unread_since(self, since: int, until_ms: Callable[[int], int]) -> Iterator[list[tuple[int, int]]]:
+        read = f"SELECT time, arrival, author, {self._others('')} FROM terms WHERE arrival > ?"
+        while True:
+            found = self._query(f"{read} ORDER BY arrival LIMIT ?", (since, STEP_ROWS))
+            yield [(ms, arrival) for ms, arrival, author, passes in found if passes and ms > until_ms(author)]
+            if len(found) < STEP_ROWS:
+                return
+            since = found[-1][1]
+
+    def _unread(self, start_ms: int, until_ms: Callable[[int], int]) -> Iterator[list[tuple[int, int]]]:
         column = self._rarest(self._counted, start_ms, _MOST, STEP_AUTHORS, ascending=False)
         table = f"FROM terms INDEXED BY terms_{column}_count WHERE {column} = ?1"
         # This leaps from one author to the next, so what has been read costs nothing.
@@ -98,12 +119,12 @@ class Lookup:
                 authors = self._query(leap, (value, author, STEP_AUTHORS))
                 yield []
                 for author, newest_ms in authors:
-                    after = (max(start_ms - 1, marks.get(author & ~1, -1)), _MOST)
-                    has_more = newest_ms > after[0] and not (others_only and author & 1)
+                    after = (until_ms(author), _MOST)
+                    has_more = newest_ms > after[0]
                     has_more &= AUTHOR not in self._values or author in self._values[AUTHOR]
                     while has_more:
                         found = self._query(later, (value, author, *after, STEP_ROWS))
-                        yield [arrival for _, arrival, passes in found if passes]
+                        yield [(time_ms, arrival) for time_ms, arrival, passes in found if passes]
                         if has_more := len(found) == STEP_ROWS:
                             after = found[-1][:2]
                 if len(authors) < STEP_AUTHORS:

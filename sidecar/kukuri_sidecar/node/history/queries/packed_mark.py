@@ -23,6 +23,11 @@ class PackedMark:
         """The memory that it takes."""
         return _OVERHEAD_BYTES + len(self._numbers) + len(self._dates)
 
+    @property
+    def stamp(self) -> int:
+        """Is equal for marks that cover the same."""
+        return hash((self.floor_ms, self.covered, self._numbers, self._dates))
+
     def is_unread(self, source: bytes, seq: int, time_ms: int) -> bool:
         """Return whether the mark leaves out a message of an author's session."""
         name = source[-NAME_BYTES:]

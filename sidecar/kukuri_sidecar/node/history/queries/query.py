@@ -202,7 +202,8 @@ class Query:
         if not isinstance(name := self._wanted.unread, str) or not (lookup := (yield from self.indexed())):
             return b""
         times: list[int] = []
-        for found in self._history.part(ReadMarks).unread_rows(lookup, self._wanted, name):
+        marks, start_ms = self._history.part(ReadMarks), time_of(self._store.start())
+        for found in marks.unread_rows(lookup, self._wanted, name, start_ms):
             times += (time_ms for time_ms, _ in found)
             yield from self.breathe()
             if len(times) > FEW_UNREAD or not self.still_has(lookup):

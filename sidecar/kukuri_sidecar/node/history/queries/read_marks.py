@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from math import inf
+from typing import NamedTuple
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import LimitReached, SidecarError
 from kukuri_sidecar.events import TopicMarkedEvent
 from kukuri_sidecar.node.history.content import Content, term_of
@@ -22,10 +24,20 @@ from kukuri_sidecar.wire.read_mark import NAME_BYTES, ReadMark, decode_mark, enc
 STEP_SESSIONS = STEP_ROWS = 512
 MAX_CACHED_BYTES = 3_000_000  # A count can name 256 marks, and the largest takes 8.5 kB.
 MAX_QUESTIONS = 1_024
+MAX_PLACES = 16  # These are the lists through which the user is scrolling.
+NEAR_ROWS = 256  # A mark that moves in small steps notes what it covers once fewer messages follow it.
 _LATEST = (1 << 62, b"")
 
 Session = tuple[int, bytes, int]
 """A source's latest date, its name, and its highest number."""
+
+
+class _Place(NamedTuple):
+    """A mark covers the entries that are sorted up to ``position`` and had come by the number ``arrival``."""
+
+    position: bytes
+    arrival: int
+    revision: int
 
 
 class ReadMarks:
@@ -35,8 +47,9 @@ class ReadMarks:
         self._history, self._store, self._context = history, history.store, history.topic.context
         self._cached: dict[tuple[str, bytes | bool], PackedMark] = {}
         self._cached_bytes = 0
-        # Up to these arrival numbers, earlier questions have found nothing unread, and so never will.
-        self._read_until: dict[object, int] = {}
+        # Up to this arrival number, an earlier question has found nothing unread from this time on.
+        self._read_until: dict[object, tuple[int, int]] = {}
+        self._places = BoundedMap[bytes, _Place](MAX_PLACES)
         self.sharing = MarkSharing(history, self._load, self._changed)
 
     def is_unread(self, wanted: Filter, content: Content) -> bool:
@@ -48,14 +61,22 @@ class ReadMarks:
         person, message = content.other_person or False, (envelope.session_key, envelope.seq, envelope.ts_ms)
         return all(mark.is_unread(*message) for mark in self._applying(name, person))
 
-    def unread_rows(self, lookup: Lookup, wanted: Filter, name: str) -> Iterator[list[tuple[int, int]]]:
-        """Yield time and arrival number of the unread messages that the index finds, in batches."""
-        access, start_ms = self._history.topic.access, time_of(self._store.start())
-        for person in access.persons() if wanted.with_person is True else [wanted.with_person]:
+    def stamp(self, wanted: Filter, name: str) -> int:
+        """Return a hash of the marks that ``unread_rows`` applies."""
+        persons = self._persons(wanted)
+        return hash(tuple((one, mark.stamp) for one in persons for mark in self._applying(name, one)))
+
+    def unread_rows(
+        self, lookup: Lookup, wanted: Filter, name: str, start_ms: int, since: int = 0
+    ) -> Iterator[list[tuple[int, int]]]:
+        """Yield time and arrival number of the unread messages that came after ``since``, in batches."""
+        basis = (self._history.topic.access.secret_count, self._store.revisions.voided)
+        for person in self._persons(wanted):
             marks = self._applying(name, person)
             narrowed = lookup.with_person(person) if isinstance(person, bytes) else lookup
-            question = (name, person, access.secret_count, hash(narrowed.question))
-            after = max(self._read_until.get(question, 0), *(mark.covered for mark in marks))
+            question = (name, person, basis, hash(narrowed.question))
+            read_until, from_ms = self._read_until.get(question, (0, 0))
+            after = max(since, read_until if from_ms <= start_ms else 0, *(mark.covered for mark in marks))
             first_unread: float = inf
             for found in narrowed.arrived(after, max(start_ms - 1, *(mark.floor_ms for mark in marks))):
                 rows = found
@@ -66,17 +87,21 @@ class ReadMarks:
                 yield unread
             if len(self._read_until) >= MAX_QUESTIONS:
                 self._read_until.clear()
-            if self._history.is_whole:
-                self._read_until[question] = int(min(lookup.until, first_unread - 1))
+            if self._history.is_whole and not since:
+                self._read_until[question] = int(min(lookup.until, first_unread - 1)), start_ms
 
     def mark(self, name: str, person: bytes | bool, up_to: bytes = END) -> Steps[None]:
         """Cover the saved messages up to a position. Raises LimitReached, and why we are not in the group."""
-        key, notes = self._key(name, person), self._store.notes
+        key, store, notes = self._key(name, person), self._store, self._store.notes
         if notes.get(MARK + key) is None and len(notes.below(MARK, MAX_READ_MARKS)) >= MAX_READ_MARKS:
             text = "this topic has too many read marks: use the same names again"
             raise LimitReached(text, limit="read_marks", max=MAX_READ_MARKS, retry_at_ms=None)
-        covered = (self._store.first_arrival_after(up_to) or self._store.totals.last + 1) - 1
-        seen = yield from self._seen(up_to, self._get(name, person))
+        known, place = self._get(name, person), _Place(up_to, store.totals.last, store.revisions.number)
+        if (seen := self._seen_since(self._places.get(key), up_to, known)) is not None:
+            covered = store.arrived_before(up_to, NEAR_ROWS)
+        else:
+            covered = store.arrived_before(up_to)
+            seen = yield from self._seen(up_to, known)
         before = self._load(key, is_shared=not person)
         after = before.merged(seen).trimmed(self._context.wall_ms())
         # Later calls look only beyond this number, so it also moves if another device has marked first.
@@ -85,11 +110,27 @@ class ReadMarks:
             notes.unsaved[COVERED + key] = covered.to_bytes(8)
         if (has_grown or after != before) and (stale := self._cached.pop((name, person), None)):
             self._cached_bytes -= stale.size_bytes
+        if self._history.is_whole and up_to != END:
+            self._places.renew(key, place)
         if after != before:
             self._save(key, after)
             if not person:
                 self.sharing.send(key)
             self._tell_host()
+
+    def _seen_since(self, last: _Place | None, up_to: bytes, known: PackedMark) -> ReadMark | None:
+        """Return what a mark gains by a short way from its last place, or None if the way is long."""
+        if last is None or not self._store.revisions.holds(last.revision):
+            return None
+        if (positions := self._store.positions_since(last.position, last.arrival, up_to, STEP_ROWS)) is None:
+            return None
+        found: dict[bytes, tuple[int, int]] = {}
+        for position in sorted(positions):
+            (source, seq), time_ms = numbering_of(position), time_of(position)
+            if known.is_unread(source, seq, time_ms):
+                name = source[-NAME_BYTES:]
+                found[name] = max(seq, found.get(name, (0, 0))[0]), time_ms
+        return ReadMark(0, found)
 
     def _seen(self, up_to: bytes, known: PackedMark) -> Steps[ReadMark]:
         """A session's dates need not rise, as its author's clock may have been corrected."""
@@ -139,6 +180,9 @@ class ReadMarks:
                 yield 0
         latest = sorted(found.values(), reverse=True)
         return (latest[at : at + STEP_SESSIONS] for at in range(0, len(latest), STEP_SESSIONS))
+
+    def _persons(self, wanted: Filter) -> Iterable[bytes | bool]:
+        return self._history.topic.access.persons() if wanted.with_person is True else [wanted.with_person]
 
     def _applying(self, name: str, person: bytes | bool) -> list[PackedMark]:
         return [self._get(name, one) for one in ((person, True) if isinstance(person, bytes) else (person,))]
