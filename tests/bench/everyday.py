@@ -86,8 +86,10 @@ async def measure(folder: Path, ids: dict[int, list[str]], frozen: bool) -> dict
 
 
 def one_cell(frozen: bool) -> list[float]:
-    script = Path(__file__).with_name("one_change.mjs")
-    done = subprocess.run(["node", script, *command(frozen)], check=True, stdout=subprocess.PIPE)
+    script = Path(__file__).with_name("tables.mjs")
+    done = subprocess.run(
+        ["node", script, "--one-change", *command(frozen)], check=True, stdout=subprocess.PIPE
+    )
     figures = json.loads(done.stdout)
     return [figures["small_ms"], figures["large_ms"]]
 
