@@ -4,6 +4,7 @@ import sys
 
 import anyio
 import pytest
+from trio.testing import MockClock
 
 from kukuri_sidecar.net import network_watch
 from kukuri_sidecar.net.network_watch import POLL_S, SLEPT_S, TICK_S, DefaultRoutes, SystemChange, watch
@@ -69,11 +70,12 @@ class Machine:
     """A machine without change notifications; its wall clock continues during sleep."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.slept_s = 0.0
+        self.slept_s = self.cpu_s = 0.0
         self.changes: list[SystemChange] = []
         self.gateway = ("192.168.0.1", "192.168.0.7")
         monkeypatch.setattr(network_watch, "_open_netlink", lambda: None)
         monkeypatch.setattr(network_watch, "find_gateway", lambda: self.gateway)
+        monkeypatch.setattr(network_watch, "cpu_ms", lambda: round(1000 * self.cpu_s))
 
     def wall_ms(self) -> int:
         return round(1000 * (anyio.current_time() + self.slept_s))
@@ -100,6 +102,38 @@ async def test_a_long_sleep_or_a_jump_of_the_clock_is_noticed(
         await anyio.sleep(POLL_S)
         tasks.cancel_scope.cancel()
     assert machine.changes == [SystemChange.ADDRESSES, *expected, SystemChange.ADDRESSES]
+
+
+@pytest.mark.parametrize(
+    ("late_s", "cpu_s", "set_s", "is_sleep"),
+    [
+        pytest.param(60, 60, 0, False, id="busy"),
+        pytest.param(15, 8, 0, False, id="busy on half a core"),
+        pytest.param(60, 120, 0, False, id="busy in two threads"),
+        pytest.param(SLEPT_S + TICK_S, TICK_S, 0, True, id="asleep"),
+        pytest.param(60 + SLEPT_S, 60, 0, True, id="busy, and asleep"),
+        pytest.param(60, 60, SLEPT_S, True, id="busy, and asleep with only the wall clock running"),
+        pytest.param(60, 60, -SLEPT_S - TICK_S, True, id="busy, and the clock was set back"),
+    ],
+)
+async def test_a_slow_pass_of_the_loop_is_no_sleep(
+    monkeypatch: pytest.MonkeyPatch,
+    clock: MockClock,
+    late_s: float,
+    cpu_s: float,
+    set_s: float,
+    *,
+    is_sleep: bool,
+) -> None:
+    machine = Machine(monkeypatch)
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(watch, machine.changes.append, machine.wall_ms)
+        await anyio.sleep(1.5 * TICK_S)
+        machine.cpu_s, machine.slept_s = cpu_s, set_s
+        clock.jump(late_s)
+        await anyio.sleep(3 * TICK_S)
+        tasks.cancel_scope.cancel()
+    assert machine.changes.count(SystemChange.SLEPT) == is_sleep
 
 
 async def test_another_router_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:

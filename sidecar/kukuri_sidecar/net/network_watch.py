@@ -15,12 +15,13 @@ import anyio
 
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.net.gateway import find_gateway
+from kukuri_sidecar.net.process import cpu_ms
 
 # A network change causes a burst of address and route events. We wait this long, then report them together.
 SETTLE_S = 0.25
 TICK_S = 1.0  # We check at this interval whether the machine was suspended.
 POLL_S = 5.0  # Without rtnetlink, we poll the addresses and the gateway at this interval.
-SLEPT_S = 10.0  # a timer that fires this late means that the machine was suspended, not just busy
+SLEPT_S = 10.0  # So much time in which we have neither waited nor worked means that we were suspended.
 
 # The rtnetlink groups that we subscribe to: RTMGRP_IPV4_IFADDR, _IPV4_ROUTE, _IPV6_IFADDR and _IPV6_ROUTE.
 _GROUPS = 0x10 | 0x40 | 0x100 | 0x400
@@ -63,10 +64,12 @@ async def _tick(changed: Callable[[SystemChange], None], wall_ms: WallMs) -> Non
     """Report whenever the wall clock jumps far, in either direction, between two ticks."""
     due = anyio.current_time()
     while True:
-        now, before = anyio.current_time(), wall_ms()
+        now, before, cpu_before = anyio.current_time(), wall_ms(), cpu_ms()
         due = (max(now, due) // TICK_S + 1) * TICK_S  # Whole seconds share a wake-up with other timers.
         await anyio.sleep_until(due)
-        if abs(wall_ms() - before - 1000 * (due - now)) >= 1000 * SLEPT_S:
+        # A slow pass of the loop is no sleep. Several threads can use more CPU time than has passed.
+        worked_ms = min(cpu_ms() - cpu_before, 1000 * (anyio.current_time() - now))
+        if abs(wall_ms() - before - max(1000 * (due - now), worked_ms)) >= 1000 * SLEPT_S:
             changed(SystemChange.SLEPT)
 
 
