@@ -23,6 +23,7 @@ from kukuri_sidecar.proto.gossip.events import (
     Send,
     SetBlocked,
 )
+from kukuri_sidecar.proto.gossip.probe import GRID_S
 from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.wire.gossip_messages import (
     Disconnect,
@@ -34,6 +35,7 @@ from kukuri_sidecar.wire.gossip_messages import (
     Priority,
     Prune,
 )
+from kukuri_sidecar.wire.ids import TopicId
 
 LOW = Priority.LOW
 HI = message_id(b"hi")
@@ -87,6 +89,16 @@ def test_a_settled_message_is_announced_to_a_peer_outside_the_view_every_twenty_
     probes = script.probes(70.0)
     assert set(probes) == {(9, IHave(((HI, 1),)))}
     assert 2 <= len(probes) <= 4
+
+
+def test_many_topics_share_their_wake_ups_and_still_spread_their_probes() -> None:
+    core, wake_ups = GossipCore(peer_id(0), Random(1), digest), []
+    for number in range(300):
+        core.handle(JoinTopic(TopicId(number.to_bytes(32))), 0.0)
+    while (now := core.deadline()) <= 50:
+        core.on_deadline(now)
+        wake_ups.append(now)
+    assert 25 / GRID_S < len(wake_ups) <= 50 / GRID_S
 
 
 def test_the_probed_peers_connection_is_given_back() -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
+from math import ceil
 
 from msgspec import Struct
 
@@ -32,6 +33,8 @@ PASSIVE_EVERY = 4
 MAX_PROBED = 16
 # Each probe interval is jittered by ``SPREAD / 2`` (25 %) up or down, so that nodes do not all probe at once.
 SPREAD = 0.5
+# Ours: probes fall on multiples of this, so that many topics share a wake-up. The shortest jitter is 2.5 s.
+GRID_S = 0.25
 
 
 class _Member(Struct):
@@ -86,7 +89,7 @@ class Probe:
         self._has_network_changed = False
         # The earliest time for the next call to ``note_message``. Calls are limited to one per second.
         self.note_at = 0.0
-        self.due = now + self._wait(config.interval_s)
+        self.due = self._after(now, config.interval_s)
 
     # --- remembering messages and peers, to detect network partitions later ------------------------------
 
@@ -161,7 +164,7 @@ class Probe:
         """
         config = self._config
         is_lonely = not membership.active
-        self.due = now + self._wait(config.join_interval_s if is_lonely else config.interval_s)
+        self.due = self._after(now, config.join_interval_s if is_lonely else config.interval_s)
         has_network_changed, self._has_network_changed = self._has_network_changed, False
         target = self._pick(membership)
         if target is None or not membership.may_ask(target, now):
@@ -221,5 +224,6 @@ class Probe:
             return pick(self._rng, known)
         return pick(self._rng, lost)
 
-    def _wait(self, interval_s: float) -> float:
-        return interval_s * (1 - SPREAD / 2 + SPREAD * self._rng.random())
+    def _after(self, now: float, interval_s: float) -> float:
+        due = now + interval_s * (1 - SPREAD / 2 + SPREAD * self._rng.random())
+        return ceil(due / GRID_S) * GRID_S
