@@ -389,10 +389,12 @@ async def _begin_keeping(
     node: Node, keeper: Keeper, given: TopicSource, arguments: argparse.Namespace, status: Status | None
 ) -> None:
     """Join the topics and print the line of JSON. Raises InvalidConfig if all of them fail."""
+    from kukuri_sidecar.net.memory_trimmer import without_full_collections
     from kukuri_sidecar.node.servers.enrolled import Terms
 
     terms = Terms(arguments.enrol, arguments.quota, arguments.total, arguments.expire)
-    problems = await keeper.start(given.topics, terms)
+    with without_full_collections():
+        problems = await keeper.start(given.topics, terms)
     for warning in (*_warnings(node, has_bind=bool(arguments.bind)), *_some([*given.problems, *problems])):
         _tell(f"warning: {warning}")
     line = {

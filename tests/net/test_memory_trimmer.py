@@ -86,3 +86,25 @@ def test_threads_share_one_heap(call: str, arenas: int) -> None:
     )
     stats = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stderr
     assert stats.count(b"Arena ") == arenas
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 14), reason="its collector may have no full collections")
+def test_a_growing_heap_is_not_collected_in_full_until_the_building_ends_or_fails() -> None:
+    script = """
+import gc
+from kukuri_sidecar.net.memory_trimmer import without_full_collections
+
+def full_collections():
+    before = gc.get_stats()[2]["collections"]
+    kept.append([[] for _ in range(300_000)])
+    return gc.get_stats()[2]["collections"] - before
+
+kept = []
+try:
+    with without_full_collections():
+        assert full_collections() == 0
+        raise LookupError
+except LookupError:
+    assert full_collections() > 0
+"""
+    subprocess.run([sys.executable, "-c", script], check=True)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import gc
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from math import inf
 
 from kukuri_sidecar.net.process import rss_bytes
@@ -67,6 +68,20 @@ def _release(is_thorough: bool) -> None:
     if is_thorough:
         gc.collect()
     trim()
+
+
+@contextmanager
+def without_full_collections() -> Iterator[None]:
+    """Collect only young garbage while the process builds what it keeps. Two uses must not overlap.
+
+    Python would go through the whole heap each time that it has grown by a quarter.
+    """
+    young, middle, old = gc.get_threshold()
+    gc.set_threshold(young, middle, 1 << 30)
+    try:
+        yield
+    finally:
+        gc.set_threshold(young, middle, old)
 
 
 def trim() -> None:
