@@ -11,6 +11,7 @@ from e2e.hosts import until
 from install.guides import blocks
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.net.http_server import HttpRequest
+from kukuri_sidecar.node.insight.survey import Survey
 from kukuri_sidecar.node.servers import allowances
 from kukuri_sidecar.node.servers.enrolled import Enrolled
 from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
@@ -289,3 +290,15 @@ async def test_the_guides_configuration_puts_the_public_address_into_the_ticket(
         with served.laptop._running():
             ticket = served.laptop.sidecar.node.local.ticket("iroh", "all")[0]
         assert (advice["net"]["advertise"][0] in map(str, decode_ticket(ticket).direct)) == is_named
+
+
+@in_town
+async def test_an_idle_keeper_surveys_no_topics_and_still_tries_a_failing_source_again(town, monkeypatch):
+    laptop, surveys = town.laptop({"net": CONFIG["net"]}, router="none"), []
+    town.pkarr.fails_for.add(laptop)
+    await serve(laptop, topics=["news"])
+    node = laptop.sidecar.node
+    monkeypatch.setattr(Survey, "update", lambda *_, **how: surveys.append(how))
+    await sleep(120)
+    assert node.rechecks._names == ("pkarr",)
+    assert not surveys

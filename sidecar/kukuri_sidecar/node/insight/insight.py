@@ -96,6 +96,7 @@ class Insight(Service):
 
     def __init__(self, services: NodeView) -> None:
         self.host: Callable[[], RpcStatus] = RpcStatus
+        self._is_heard = True
         self._services = services
         self._emit = services.context.emit
         self._instants = Instants(services.context.wall_ms)
@@ -122,8 +123,16 @@ class Insight(Service):
         """Look at the next second, as we may have gone online or offline."""
         self._look_at = 0.0
 
+    def serve_keeper(self) -> None:
+        """Survey the topics only on request, as a keeper has thousands and nobody hears its events.
+
+        Health is still judged, so that failing discovery sources are tried again.
+        """
+        self._is_heard = False
+
     def _look_if_due(self, now: float) -> None:
-        self._sample(now, is_complete=False)
+        if self._is_heard:
+            self._sample(now, is_complete=False)
         before, self._signs = self._signs, self._read_signs()
         if self._has_udp_news() or self._signs != before or now >= self._look_at:
             self._judge(now)

@@ -173,6 +173,7 @@ class Keeper:
         node.peers.tell_refusals(lambda setting: self._refusals.add(OF_SETTING[setting]))
         node.room_files.keeper_bytes = files_bytes
         node.disk.writer.serve_keeper()
+        node.insight.serve_keeper()
         node.topics.parts[Place.WATCHING] = partial(_StandingWatch, tell=self._tell_standing)
 
     async def start(self, topics: Sequence[KeptTopic], terms: Terms) -> list[str]:
