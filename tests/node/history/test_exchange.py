@@ -8,9 +8,10 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.events import TopicSyncedEvent
 from kukuri_sidecar.node.config.layers import resolve
+from kukuri_sidecar.node.replication.stream import TopicLines
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
-from kukuri_sidecar.proto.history.exchange import REFRESH_S
+from kukuri_sidecar.proto.history.exchange import REFRESH_S, RETRY_S, SILENCE_S, HistoryExchange
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.envelope import parse_envelope, seal
 from kukuri_sidecar.wire.gossip_messages import Gossip
@@ -220,3 +221,36 @@ async def test_a_paused_topic_has_no_partners(village: Village) -> None:
     await a.topics.leave(TOPIC, forget=False)
     await anyio.sleep(1)
     assert [(one.kept, one.history.open[TOPIC].exchange.partners) for one in (a, b)] == [(said, {})] * 2
+
+
+@pytest.mark.parametrize(
+    ("silent_s", "offer_s", "pulls"),
+    [
+        pytest.param(SILENCE_S + 3, None, 1, id="late"),
+        pytest.param(SILENCE_S + 3, SILENCE_S - 2, 2, id="offer before the timeout"),
+        pytest.param(SILENCE_S + 3, SILENCE_S + 2, 2, id="offer after it"),
+        pytest.param(SILENCE_S + RETRY_S + 3, None, 2, id="too late"),
+    ],
+)
+async def test_a_late_answer_calls_off_the_retry_but_no_offer(
+    village: Village, monkeypatch: pytest.MonkeyPatch, silent_s: float, offer_s: float | None, pulls: int
+) -> None:
+    """A busy keeper would otherwise repeat each fetch, and so stay busy."""
+    a, late, began = await village.member(), await village.member(), list[HistoryExchange]()
+    await a.enter()
+    until_s, may_work, new_pull = (
+        anyio.current_time() + silent_s,
+        TopicLines.may_work,
+        HistoryExchange._new_pull,
+    )
+    monkeypatch.setattr(
+        TopicLines, "may_work", lambda *all_: anyio.current_time() > until_s and may_work(*all_)
+    )
+    monkeypatch.setattr(HistoryExchange, "_new_pull", lambda one, at: began.append(one) or new_pull(one, at))
+    await late.enter(a)
+    if offer_s:
+        await anyio.sleep_until(until_s - silent_s + offer_s)
+        a.history.open[TOPIC].offer()
+    await anyio.sleep_until(until_s + 2 * RETRY_S)
+    assert synced(late)[-1] == (True, False)
+    assert sum(one is late.history.open[TOPIC].exchange for one in began) == pulls

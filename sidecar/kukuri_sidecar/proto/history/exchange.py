@@ -112,6 +112,7 @@ class _Partner(Struct):
     has_history: bool = False
     reconciles: bool = False
     fetch_at: float = inf
+    is_retry: bool = False  # Whether a silence is the only reason for ``fetch_at``.
     rest_until: float = -inf
     pull: Pull | None = None
     fetch: Fetch | None = None
@@ -140,6 +141,9 @@ class _Partner(Struct):
     @property
     def has_asked(self) -> bool:
         return bool(self.surveys or (self.answer and self.answer.open))
+
+    def book_fetch(self, now: float) -> None:
+        self.fetch_at, self.is_retry = min(self.fetch_at, max(now, self.rest_until)), False
 
     def note(self, page: Entries) -> Entries:
         """Tell a neighbour that gets further from one that cannot keep what it fetches."""
@@ -196,14 +200,14 @@ class HistoryExchange(Struct):
         """Schedule a fetch from ``peer``, which has told us that it stores past messages."""
         if partner := self.partners.get(peer):
             partner.has_history, partner.reconciles = True, reconciles
-            partner.fetch_at = min(partner.fetch_at, max(now, partner.rest_until))
+            partner.book_fetch(now)
             if partner.result and partner.result.complete:
                 partner.result = None
 
     def fetch_from(self, peer: EndpointId, now: float) -> None:
         """Schedule a fetch from a neighbour, if it keeps history."""
         if (partner := self.partners.get(peer)) and partner.has_history:
-            partner.fetch_at = min(partner.fetch_at, max(now, partner.rest_until))
+            partner.book_fetch(now)
 
     def receive(self, peer: EndpointId, message: HistoryMessage, now: float) -> list[Fetched]:
         """Handle a frame; return its verified entries. Raises DecodeError."""
@@ -378,6 +382,7 @@ class HistoryExchange(Struct):
             partner.asked_at = partner.asked_at if partner.is_fetching else now
             partner.fetch_at, partner.has_helped, partner.result = inf, False, None
             partner.started_at = partner.heard_at = now
+            partner.is_retry = False
             partner.overdue_at, partner.pull, partner.fetch = now + self.wait_s(peer, PATIENCE_S), None, None
             if partner.reconciles:
                 partner.pull = self._new_pull(wall_ms)
@@ -398,6 +403,7 @@ class HistoryExchange(Struct):
             and now >= partner.heard_at + self.wait_s(peer, SILENCE_S)
         ):
             # A late answer is still taken, until the next attempt begins.
+            partner.is_retry |= partner.fetch_at == inf
             partner.result, partner.fetch_at = Synced(False, False), min(partner.fetch_at, now + RETRY_S)
             self.lines.end_turn(peer)
 
@@ -460,6 +466,8 @@ class HistoryExchange(Struct):
             news = pull.on_entries(answer, self.all_pass)
         if news is not None:
             partner.heard_at, partner.result = now, None
+            if partner.is_retry:  # The answer was only late, and repeats would keep a busy node busy.
+                partner.fetch_at, partner.is_retry = inf, False
         return news or []
 
     def _end(self, peer: EndpointId, partner: _Partner, result: Synced | None, now: float) -> None:
