@@ -351,6 +351,8 @@ def is_crowded(ip: str | None, callers: Sequence[str | None], *, per_ip: int, re
     """
     if ip is None:
         return callers.count(None) >= relayed
-    near = sum(prefix_of(other) == prefix_of(ip) for other in callers if other)
-    is_crowded_network = near >= 2 * per_ip and is_public(ip)
-    return not is_loopback(ip) and (callers.count(ip) >= per_ip or is_crowded_network)
+    if is_loopback(ip):
+        return False
+    prefix = prefix_of(ip)
+    near = sum(prefix_of(other) == prefix for other in callers if other)
+    return callers.count(ip) >= per_ip or (near >= 2 * per_ip and is_public(ip))
