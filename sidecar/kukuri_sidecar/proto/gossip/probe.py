@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from math import ceil
+from math import ceil, inf
 
 from msgspec import Struct
 
@@ -226,4 +226,4 @@ class Probe:
 
     def _after(self, now: float, interval_s: float) -> float:
         due = now + interval_s * (1 - SPREAD / 2 + SPREAD * self._rng.random())
-        return ceil(due / GRID_S) * GRID_S
+        return ceil(due / GRID_S) * GRID_S if due < inf else inf
