@@ -1,6 +1,7 @@
 """One `serve keeper` process on loopback, and many users who have three enrolled groups of two each. Linux.
 
-The groups and the keeper's profile are made once, and kept in .cache/bench/.
+The groups and the keeper's profile are made once, and kept in .cache/bench/. The last release and this
+checkout take turns on one copy of that profile, with the same users.
 """
 
 import argparse
@@ -15,6 +16,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from compileall import compile_dir
 from contextlib import asynccontextmanager, closing
 from itertools import cycle, islice
 from pathlib import Path
@@ -42,8 +44,9 @@ from peers import launcher, released
 from sim.town.system import OURS, released_program
 
 CACHE = Path(__file__).parents[2] / ".cache" / "bench"
-RETURN_S, PATIENCE_S, CALM_S, IDLE_S = 180, 300, 40, 20
+RETURN_S, PATIENCE_S, CALM_S, IDLE_S = 180, 600, 40, 120
 MESSAGES, NEW_GROUPS, NEW_USERS = 100, 20, 16
+OLD = released.LAST_VERSION
 ROUNDS = 5  # One round alone may also hold a garbage collection, or the keeper's periodic work.
 
 
@@ -58,13 +61,13 @@ class Keeper:
         self.port = self._holder.getsockname()[1]
 
     @asynccontextmanager
-    async def running(self):
+    async def running(self, command=None):
         options = ["--data-dir", self.profile, "--config", self._config, "--bind", f"127.0.0.1:{self.port}"]
         options += ["--max-topics", "4096"]  # The new groups come on top of the default.
         self._holder.close()
         began, pipe = time.monotonic(), asyncio.subprocess.PIPE
         self._process = process = await asyncio.create_subprocess_exec(
-            *launcher.command(),
+            *(command or launcher.command()),
             "serve",
             "keeper",
             "--enrol",
@@ -242,18 +245,45 @@ async def measure(tasks, keeper, groups, arguments, show):
             await user.restore(group, address)
         return user
 
-    async def returned(name, span):
+    async def served():
+        """Wait until the keeper is a neighbour in all groups; return in how many it is."""
+        waiting = [(one.node.topics, topic) for one in users for topic in one.topic_ids]
+        with anyio.move_on_after(PATIENCE_S):
+            while waiting:
+                await anyio.sleep(0.5)
+                waiting = [(topics, one) for topics, one in waiting if not topics.knows(one, keeper_id)]
+        return len(groups) - len(waiting)
+
+    async def returned(name, span, *, is_ours=True, release=None):
         kept = await keeper.kept(users)
-        took_s = span.end().s
-        value = f"{kept} in {took_s:.0f} s; CPU: keeper {span.cpu_s:.1f} s, users {span.users_s:.1f} s"
-        show(name, value, f"{count} in {RETURN_S} s", kept == count and took_s <= RETURN_S)
+        took_s, beside = span.end().s, release and span.s / release.s
+        value = f"{took_s:.0f} s; CPU: keeper {span.cpu_s:.1f} s, users {span.users_s:.1f} s"
+        value += f"; {beside:.2f} of {OLD}" if beside else ""
+        show(name, value, *((f"{RETURN_S} s", took_s <= RETURN_S, {}, beside) if is_ours else ()))
+        for what, reached, wanted in (
+            ("messages kept", kept, count),
+            ("groups served", await served(), len(groups)),
+        ):
+            show(f"  {what}", str(reached), str(wanted), reached == wanted)
+        return span
+
+    async def rest():
+        await anyio.sleep(CALM_S)
+        span = Span(keeper, users)
+        await anyio.sleep(arguments.idle_s)
+        share = span.end().cpu_s / span.s
+        return span, share, f"{share:.1%} of a core, {span.bytes / span.s / 1e3:.0f} kB/s"
 
     def peaked():
-        show("Peak memory", f"{keeper.peak_mb:.0f} MB", "under 1,200 MB", keeper.peak_mb < 1_200)
+        show("  peak memory", f"{keeper.peak_mb:.0f} MB", "under 1,200 MB", keeper.peak_mb < 1_200)
 
     def stopped():
-        show("Stop", f"{keeper.stop_s:.1f} s, exit code {keeper.code}", "exit code 0", keeper.code == 0)
+        show("  stop", f"{keeper.stop_s:.1f} s, exit code {keeper.code}", "exit code 0", keeper.code == 0)
 
+    last = released.command(commit=released.LAST)
+    compile_dir(
+        released.folder_of(released.LAST) / "sidecar", quiet=1
+    )  # Or its one start would include that.
     users = [await offline(number) for number in range(count)]
     await keeper.write(users)
     async with keeper.running():
@@ -261,34 +291,38 @@ async def measure(tasks, keeper, groups, arguments, show):
         span = Span(keeper, users)
         for user in users:
             tasks.start_soon(user.go_online)
-        await returned("All call at once: messages kept", span)
-        await anyio.sleep(CALM_S)
-        idle = Span(keeper, users)
-        await anyio.sleep(IDLE_S)
-        share = idle.end().cpu_s / idle.s
-        show("Idle", f"{share:.1%} of a core, {idle.bytes / idle.s / 1e3:.0f} kB/s", "under 30%", share < 0.3)
-        served = sum(one.node.topics.knows(topic, keeper_id) for one in users for topic in one.topic_ids)
-        show("Groups with the keeper as a neighbour", str(served), str(len(groups)), served == len(groups))
-
-        # Those whose friends arrive write no more, so that each friend fetches the same.
-        visited = min(count - 1, ROUNDS * NEW_USERS)
-        await messages(keeper, users[visited:], idle, show)
-        friends = [await offline(count + number) for number in range(visited)]
-        await arrivals(keeper, friends, idle, show)
-        makers = [
-            await User(OURS, seed_of(2 * count + number)).start(tasks, keepers=[address])
-            for number in range(ROUNDS)
-        ]
-        await new_groups(keeper, users, makers, idle, show)
+        await returned("All call at once", span)
+        await anyio.sleep(CALM_S)  # Each restart follows the stop of a keeper that had nothing left to do.
         peaked()
     stopped()
-    if not arguments.no_restart:
-        await keeper.write(users)
-        span = Span(keeper, users)
-        async with keeper.running():
-            await returned("Restart while all are online: messages kept", span)
-            peaked()
-        stopped()
+
+    await keeper.write(users)
+    span = Span(keeper, users)
+    async with keeper.running(last):
+        old_restart = await returned(f"{OLD}: restart while all are online", span, is_ours=False)
+        _, old_share, value = await rest()
+        show("  idle", value)
+        show("  peak memory", f"{keeper.peak_mb:.0f} MB")
+
+    await keeper.write(users)
+    span = Span(keeper, users)
+    async with keeper.running():
+        await returned("Restart while all are online", span, release=old_restart)
+        idle, share, value = await rest()
+        show("  idle", f"{value}; {share / old_share:.2f} of {OLD}", "under 30%", share < 0.3)
+        if not arguments.no_costs:
+            # Those whose friends arrive write no more, so that each friend fetches the same.
+            visited = min(count - 1, ROUNDS * NEW_USERS)
+            await messages(keeper, users[visited:], idle, show)
+            friends = [await offline(count + number) for number in range(visited)]
+            await arrivals(keeper, friends, idle, show)
+            makers = [
+                await User(OURS, seed_of(2 * count + number)).start(tasks, keepers=[address])
+                for number in range(ROUNDS)
+            ]
+            await new_groups(keeper, users, makers, idle, show)
+        peaked()
+    stopped()
 
 
 async def run(count, arguments):
@@ -313,7 +347,8 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--users", type=int, nargs="+", default=[100, 1_000])
     parser.add_argument("--released", action="store_true", help="the users run 0.6.0")
-    parser.add_argument("--no-restart", action="store_true", help="leave out the last part")
+    parser.add_argument("--no-costs", action="store_true", help="leave out messages, arrivals and new groups")
+    parser.add_argument("--idle-s", type=float, default=IDLE_S, help="shorter windows are noisy")
     arguments = parser.parse_args()
     gc.disable()  # One collection would stall all users for seconds.
     with make_runner() as runner:
