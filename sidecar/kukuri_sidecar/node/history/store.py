@@ -228,7 +228,9 @@ class HistoryStore(SqlStore):
 
     def each(self, arrivals: Sequence[int]) -> tuple[list[Row], list[int]]:
         """Return the saved entries with these arrival numbers, and the numbers left for another call."""
-        rows = self._rows(f"arrival IN ({','.join('?' * len(arrivals))})", arrivals, "arrival", len(arrivals))
+        # With a ``?`` for each, the connection would keep a statement of up to 100 kB for every length.
+        among = "arrival IN (SELECT value FROM json_each(?))"
+        rows = self._rows(among, (str(list(arrivals)),), "arrival", len(arrivals))
         return self._current(rows), [one for one in arrivals if one > rows[-1].arrival] if rows else []
 
     def query(self, statement: str, values: Sequence[object]) -> list[Values]:
