@@ -20,7 +20,8 @@ from kukuri_sidecar.node.history.queries.matching import Filter
 from kukuri_sidecar.node.replication.sums import Query
 from kukuri_sidecar.wire.access import TopicAccess
 
-STEP_ROWS, STEP_AUTHORS = 512, 128
+# A count holds the rows of one statement while it pauses, and all rooms may be counted at once.
+STEP_ROWS, STEP_AUTHORS = 128, 128
 _LEAST, _MOST = -(1 << 63), (1 << 63) - 1
 
 
