@@ -12,6 +12,7 @@ SHORT_STEPS = 2  # Ours: a badge or a page without a search needs no more.
 # An index gathers a batch of rows for each commit, because rows that are written together share their pages.
 SMALL_BATCH_ROWS, LARGE_BATCH_ROWS = 256, 4_096
 BATCHES = {SMALL_BATCH_ROWS: 4, LARGE_BATCH_ROWS: 1}  # So many at once take about 3 MB.
+MARKS_AT_ONCE = 4  # Each holds up to 0.2 MB of sessions while it pauses.
 LOOK_S = 0.25  # We look this often for an index that has a turn but cannot go on, as its room was left.
 
 
@@ -33,12 +34,14 @@ class Builder(Protocol):
 class Turns:
     """Short work has its own line, so it never waits for long work to end.
 
-    A query holds rows only during a step, and an index only while it has the turn for a batch.
+    A query holds rows only during a step, an index only while it has the turn for a batch, and a read mark
+    only while it holds ``for_mark``.
     """
 
     def __init__(self, timer_queue: TimerQueue) -> None:
         self._timer_queue = timer_queue
         self._short, self._long = anyio.Lock(), anyio.Lock()
+        self.for_mark = anyio.Semaphore(MARKS_AT_ONCE, fast_acquire=True)
         self._batches: dict[Builder, int] = {}  # The rows that each may hold.
         self._waiting: dict[Builder, int] = {}  # The rows that each lacks.
 

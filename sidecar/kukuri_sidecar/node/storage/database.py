@@ -134,13 +134,15 @@ def classify(exc: Exception) -> Trouble:
     return _TROUBLES.get(result_code(exc)) or trouble_of(exc)
 
 
-def in_bulk(statement: str, rows: Sequence[Values]) -> Iterator[tuple[str, list[object]]]:
+def in_bulk(
+    statement: str, rows: Sequence[Values], sizes: Sequence[int] = _BULK_ROWS
+) -> Iterator[tuple[str, list[object]]]:
     """Yield statements and their values, with many rows in the place of ``{}``.
 
     ``executemany`` would hand the interpreter's lock to the other thread and back for each row.
     """
     at = 0
-    for count in _BULK_ROWS:
+    for count in sizes:
         while len(rows) - at >= count:
             places = ",".join([f"({','.join('?' * len(rows[0]))})"] * count)
             yield statement.format(places), list(chain.from_iterable(rows[at : at + count]))

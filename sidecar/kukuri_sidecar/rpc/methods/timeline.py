@@ -152,7 +152,8 @@ async def topic_mark_read(call: Call, params: TopicMarkReadParams) -> TopicMarkR
     if params.up_to is not None:
         up_to = (await finish(Query(history, Filter()).find(read_id(params.up_to, "up_to")), turn)).position
     await history.settle()
-    await finish(history.part(ReadMarks).mark(params.mark, person, up_to), turn)
+    async with turn.for_mark:
+        await finish(history.part(ReadMarks).mark(params.mark, person, up_to), turn)
     if not (await history.store.settle() and history.is_whole):
         raise StorageError(
             "the mark may be incomplete or lost, as the history cannot be saved just now", operation="write"

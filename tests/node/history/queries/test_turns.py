@@ -11,7 +11,8 @@ import pytest
 from kits.query_room import Room
 from kukuri_sidecar.errors import UnknownTopic
 from kukuri_sidecar.node.history import turns
-from kukuri_sidecar.node.history.queries import index, index_tables, query
+from kukuri_sidecar.node.history.queries import index, index_keys, index_tables, query, read_marks
+from kukuri_sidecar.node.storage.database import Database
 from kukuri_sidecar.proto.history.store import END, Row
 from kukuri_sidecar.rpc.methods.filters import FilterParams
 from kukuri_sidecar.wire.private_topic import TopicKeys
@@ -123,6 +124,54 @@ async def test_a_search_holds_no_rows_while_it_pauses(village, folded, around):
     assert [one.envelope.seq for one in end.value.value.messages] == list(range(96, 0, -5))
     assert len(held) > 5
     assert max(held) <= 2 * around  # the message in the middle
+
+
+@pytest.mark.parametrize("method", ["topic.history", "topic.count"])
+async def test_a_folded_search_remembers_no_hash_for_each_message(village, monkeypatch, method):
+    (room,) = await rooms_of(village, 40)
+    await room.count(folded=True)
+    made, make = [], index_keys.Keys.__init__
+    monkeypatch.setattr(index_keys.Keys, "__init__", lambda *all_: made.append(all_[0]) or make(*all_))
+    await room.call(method, folded=True, search="rose")
+    assert 0 < max(len(keys._known) for keys in made) < query.STEP_ROWS
+
+
+async def test_folded_pages_of_every_size_leave_few_and_short_statements(village, monkeypatch):
+    """Each room's connection keeps them, and a ``?`` takes up to 200 bytes."""
+    (room,) = await rooms_of(village, 0)
+    for _ in range(64):
+        room.write({"kind": "edit", "target": room.write({"text": "tulip"}), "text": "rose"})
+    await room.count(folded=True)
+    statements = set()
+
+    def noting(read):
+        return lambda database, text, values: statements.add(text) or read(database, text, values)
+
+    for name in "query", "cursor":
+        monkeypatch.setattr(Database, name, noting(getattr(Database, name)))
+    for limit in 64, *range(1, 20):
+        page = await room.call("topic.history", folded=True, limit=limit)
+        assert sum(bool(one["edited"]) for one in page["messages"]) == limit
+    assert len(statements) <= 16
+    assert sum(one.count("?") for one in statements) <= 100
+
+
+@pytest.mark.parametrize("number", [turns.MARKS_AT_ONCE - 1, turns.MARKS_AT_ONCE, turns.MARKS_AT_ONCE + 1])
+async def test_few_rooms_work_out_their_read_marks_at_once(village, monkeypatch, number):
+    rooms, running, mark = await rooms_of(village, *[3] * number), [0], read_marks.ReadMarks.mark
+
+    def marking(*arguments):
+        running.append(running[-1] + 1)
+        yield from mark(*arguments)
+        running.append(running[-1] - 1)
+
+    monkeypatch.setattr(read_marks, "STEP_SESSIONS", 1)
+    monkeypatch.setattr(read_marks.ReadMarks, "mark", marking)
+    async with anyio.create_task_group() as tasks:
+        for room in rooms:
+            tasks.start_soon(room.call, "topic.mark_read")
+    assert max(running) == min(number, turns.MARKS_AT_ONCE)
+    assert [await room.count(unread="") for room in rooms] == [0] * number
 
 
 async def test_a_badge_overtakes_long_searches_and_cancelled_ones_leave_the_line(village):

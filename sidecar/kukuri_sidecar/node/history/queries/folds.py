@@ -25,6 +25,8 @@ from kukuri_sidecar.wire.hashes import message_id
 MAX_SCANNED = 100_000  # So many links take about 15 MB of memory.
 MAX_KNOWN_EMOJIS = 1_024
 MAX_MERGED = 256  # Bounds the edits that one message can make a reader open.
+# Each room's connection keeps a statement for each size, and one for 64 posts would take 33 kB.
+_BULK_POSTS = (8, 1)
 
 _POSTS = "WITH posts(at, name, conversation, whose) AS (VALUES {})"
 _OF_POST = "target = name AND talk = conversation"
@@ -101,7 +103,7 @@ class Folds:
     def numbered_edits(self, name: bytes, writer: bytes) -> list[Found]:
         """Return somebody's numbered edits of the message with an id, in any conversation, oldest first."""
         read = "SELECT arrival FROM folds_links WHERE target = ? AND emoji IS NULL AND writer = ? AND number"
-        edits = self._open(self._query(read, (self._keys.name(name), self._keys.name(writer))))
+        edits = self._open(self._query(read, (self._keys.target(name), self._keys.name(writer))))
         return sorted(edits, key=lambda one: (_number_of(one), one.row.position))
 
     def own_reactions(self, message: Found, emoji: str) -> list[Found]:
@@ -118,7 +120,7 @@ class Folds:
         return [one for one in found if one.envelope.author == self._own_id]
 
     def _posts(self, messages: Sequence[Found]) -> list[tuple[int, int, int]]:
-        name, talk = self._keys.name, self._keys.talk
+        name, talk = self._keys.target, self._keys.talk
         return [(at, name(message_id(one.row.content)), talk(one.content)) for at, one in enumerate(messages)]
 
     def _edits(self, messages: Sequence[Found], posts: Sequence[Values]) -> dict[int, Edit]:
@@ -164,7 +166,7 @@ class Folds:
         return sorted(reactions, key=lambda one: (-one.count, one.emoji))
 
     def _read(self, statement: str, rows: Sequence[Values]) -> list[Values]:
-        return [found for one in in_bulk(statement, rows) for found in self._query(*one)]
+        return [found for one in in_bulk(statement, rows, _BULK_POSTS) for found in self._query(*one)]
 
     def _open(self, arrivals: Sequence[Values]) -> list[Found]:
         store, left = self._history.store, sorted(one for (one,) in arrivals)

@@ -44,6 +44,10 @@ class Keys:
         """Return what stands for an author or a person. It is even; our own messages have the next number."""
         return self._hash(b"n" + key) & ~1
 
+    def target(self, message_id: bytes) -> int:
+        """Return the ``name`` of a message without remembering it, as a search goes through all messages."""
+        return self._digest(b"n" + message_id) & ~1
+
     def row(self, envelope: Envelope, content: Content) -> Values:
         """Return a message's columns from ``time`` on."""
         other = content.other_person
@@ -77,7 +81,7 @@ class Keys:
             return None
         emoji = None if attachment.emoji is None else emoji_column(access, attachment.emoji)
         return Link(
-            *(found.row.arrival, id_column(target), self.name(target), self.talk(found.content), emoji),
+            *(found.row.arrival, id_column(target), self.target(target), self.talk(found.content), emoji),
             self.name(writer_of(found.envelope)),
             attachment.number if attachment.emoji is None else spelling_column(access, attachment.emoji),
             found.row.position if emoji is None else None,
@@ -89,8 +93,11 @@ class Keys:
 
     def _hash(self, data: bytes) -> int:
         if (known := self._known.get(data)) is None:
-            known = self._known[data] = int.from_bytes(blake3(data, key=self._key).digest(8), signed=True)
+            known = self._known[data] = self._digest(data)
         return known
+
+    def _digest(self, data: bytes) -> int:
+        return int.from_bytes(blake3(data, key=self._key).digest(8), signed=True)
 
 
 def emoji_column(access: TopicAccess, emoji: str) -> int:
