@@ -3,7 +3,7 @@
     make bench-sixty [ARGS="--sizes small --only start search --without-release"]
 
 Both run from their sources, as does 0.7.0, which sets the budget of the first screen. A row has the CPU
-seconds since the start, and the peak memory.
+seconds since the start, and the peak memory. The frozen program takes a few MB more: see --binary.
 """
 
 from __future__ import annotations
@@ -33,7 +33,13 @@ from peers.launcher import from_source
 MOST_MB = 100
 MOST_START, MOST_NEARLY_EMPTY_START = 3.5, 2.0  # times the CPU time of an empty profile
 MOST_SCREEN = 2 / 3  # of the CPU time of 0.7.0, on the large profile
-USES = ("indexing", "start", "search", "backup", "connected")
+PLAIN_USES = {
+    "search": sixty_uses.search,
+    "folded": sixty_uses.folded,
+    "cursors": sixty_uses.cursors,
+    "backup": sixty_uses.backup,
+}
+USES = ("indexing", "start", *PLAIN_USES, "connected")
 # The last figure is the most that late may cost beside early. Half as much again is noise, not yet growth.
 GROWTH = {
     "likes": ("a like taken back: alone, beside 59 groups", sixty_growth.likes, 1.5),
@@ -102,7 +108,7 @@ def _use(use: str, version: Version, made: Path, turns: int) -> Costs:
         return sixty_uses.start(version, profile, turns)
     if use == "connected":
         return sixty_uses.connected(version, profile, made)
-    return (sixty_uses.search if use == "search" else sixty_uses.backup)(version, profile)
+    return PLAIN_USES[use](version, profile)
 
 
 def _fingerprint(folder: Path) -> str:
@@ -157,8 +163,10 @@ def main() -> int:
     parser.add_argument("--sizes", nargs="+", choices=SIZES, default=["small", "large"])
     parser.add_argument("--turns", type=int, default=3, help="starts, of which the median counts")
     parser.add_argument("--without-release", action="store_true", help="then no missed goal fails")
+    parser.add_argument("--binary", type=Path, help="a frozen program to measure instead of our sources")
     arguments = parser.parse_args()
-    versions = [_from_sources("ours", ROOT)]
+    binary = arguments.binary and arguments.binary.resolve()
+    versions = [Version("frozen", [str(binary)], binary.parent) if binary else _from_sources("ours", ROOT)]
     if not arguments.without_release:
         for name, commit in (released.LAST_VERSION, released.LAST), ("0.7.0", released.NINTH):
             versions.append(_from_sources(name, released.folder_of(commit)))

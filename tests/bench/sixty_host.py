@@ -54,6 +54,7 @@ class Sidecar(Host):
     def __init__(self, version: Version, *arguments: str) -> None:
         super().__init__(Program([*version.command, *arguments], b""))
         self._last_id = 0
+        self.messages = 0  # So many have come from cursors.
 
     def __enter__(self) -> Sidecar:
         return self
@@ -74,11 +75,22 @@ class Sidecar(Host):
             self.write(request(method, params, self._last_id))
         results = {}
         while waiting:
-            answer = json.loads(self.read_line(PATIENCE_S))
+            answer = self._read()
             if method := waiting.pop(answer.get("id"), ""):
                 require("result" in answer, f"a result of {method}, not {answer.get('error')}")
                 results[answer["id"]] = answer["result"]
         return [results[one] for one in sorted(results)]
+
+    def read_messages(self, count: int) -> None:
+        """Read on until ``messages`` has reached a number."""
+        while self.messages < count:
+            self._read()
+
+    def _read(self) -> Json:
+        frame: Json = json.loads(self.read_line(PATIENCE_S))
+        event = frame.get("params", {})
+        self.messages += event.get("type") == "topic.entry" and event["kind"] == "message"
+        return frame
 
     def address(self) -> str:
         return address_in(self.ask("node.info"))

@@ -22,7 +22,7 @@ from peers.sidecar import LOOPBACK, Json
 Costs = dict[str, Cost]  # by row
 EVENTS = ["topic.member", "topic.entry", "topic.synced", "topic.syncing", "topic.marked", "topic.state"]
 EVENTS += ["blob.*", "state.changed", "state.synced", "group.*", "account.*"]
-UNREAD_ENTRIES, MEETING_S = 10, 120
+UNREAD_ENTRIES, PAGE_MESSAGES, MEETING_S = 10, 64, 120
 
 
 @contextmanager
@@ -96,11 +96,13 @@ def index(version: Version, profile: Path) -> Costs:
         pages = in_all(ada, rooms, "topic.history", folded=True, limit=UNREAD_ENTRIES)
         posts = [one for page in pages for one in page["messages"]]
         require(all(any(one.get(what) for one in posts) for what in ("edited", "reactions")), "folded posts")
-        for topic_id, page in zip(rooms, pages, strict=True):
-            oldest = min(page["messages"], key=lambda one: one["author_time_ms"])
-            ada.ask("topic.mark_read", topic_id=topic_id, up_to=oldest["message_id"])
+        oldest = [min(page["messages"], key=lambda one: one["author_time_ms"]) for page in pages]
+        ada.ask_all(
+            ("topic.mark_read", {"topic_id": topic_id, "up_to": one["message_id"]})
+            for topic_id, one in zip(rooms, oldest, strict=True)
+        )
         ada.rest()
-    return {"first indexing": cost}
+        return {"first indexing": cost, "then mark_read in all groups": ada.cost()}
 
 
 def settle(version: Version, profile: Path) -> None:
@@ -139,6 +141,34 @@ def search(version: Version, profile: Path) -> Costs:
         pages = in_all(ada, first_screen(ada), "topic.history", search=RARE_WORD, search_fields=["text"])
         require([len(page["messages"]) for page in pages] == [1] * GROUPS, "one hit in each group")
         return {"search in all groups at once": ada.cost()}
+
+
+def folded(version: Version, profile: Path) -> Costs:
+    """Search, count and page in all groups at once. One process does it all, so what stays adds up."""
+    costs = {}
+    with on_a_copy(version, profile) as ada:
+        rooms = first_screen(ada)
+        pages = in_all(ada, rooms, "topic.history", folded=True, search=RARE_WORD, search_fields=["text"])
+        require([len(page["messages"]) for page in pages] == [1] * GROUPS, "one hit in each group")
+        costs["folded search in all groups"] = ada.cost()
+        counts = [one["count"] for one in in_all(ada, rooms, "topic.count", folded=True)]
+        unread = [one["count"] for one in in_all(ada, rooms, "topic.count", folded=True, unread="unused")]
+        require(sum(counts) > sum(unread) > sum(counts) / 4, "all messages of others to be unread")
+        costs["then folded counts"] = ada.cost()
+        pages = in_all(ada, rooms, "topic.history", folded=True, limit=PAGE_MESSAGES)
+        sizes = [len(page["messages"]) for page in pages]
+        require(sizes == [min(one, PAGE_MESSAGES) for one in counts], f"full pages, not {sizes}")
+        costs["then folded pages"] = ada.cost()
+    return costs
+
+
+def cursors(version: Version, profile: Path) -> Costs:
+    with on_a_copy(version, profile) as ada:
+        rooms = first_screen(ada)
+        messages = sum(one["count"] for one in in_all(ada, rooms, "topic.count", folded=True)) + ada.messages
+        in_all(ada, rooms, "topic.follow", folded=True, past=True, name="bench 1")
+        ada.read_messages(messages)
+        return {"folded cursors from the beginning": ada.cost()}
 
 
 def backup(version: Version, profile: Path) -> Costs:
