@@ -11,7 +11,7 @@ elif sys.version_info >= (3, 11):
 else:
     from typing import TypedDict
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "join_declined", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class EventHeader(TypedDict, total=False):
     """The fields common to all events. Type-specific fields follow in the same JSON object."""
@@ -49,7 +49,9 @@ class AccountCreateResult(TypedDict, total=False):
     recovery: Required[str]
     """The recovery secret. No device stores it: the user must."""
     note: Required[str | None]
-    """An obstacle or a warning, in English."""
+    """The messages of `notes` in one text; null: there are none."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
 
 class AccountDevice(TypedDict, total=False):
     """One device of the account."""
@@ -75,6 +77,8 @@ class AccountFetchResult(TypedDict, total=False):
     """Groups of which something may be missing."""
     note: Required[str | None]
     """Why something is missing, in English; null: nothing is."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
     unreadable: Required[list[AccountUnreadableFile]]
     """What keeps a group `incomplete` that lacks nothing else. The user may give it up."""
 
@@ -112,6 +116,8 @@ class AccountLeaveResult(TypedDict, total=False):
     """Result of `account.leave`."""
     note: Required[str | None]
     """Names the groups whose person's key is not stored here, and the links that end."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
 
 class AccountLinkParams(TypedDict, total=False):
     """Params of `account.link`."""
@@ -144,6 +150,8 @@ class AccountRemoveResult(TypedDict, total=False):
     """The person's devices outside the account."""
     note: Required[str | None]
     """The warnings of `group.remove`, from the first call only."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
 
 class AccountRestOfFolder(TypedDict, total=False):
     """A folder with the files that could still be read."""
@@ -173,7 +181,9 @@ class AccountResult(TypedDict, total=False):
     store: Required[str | None]
     """The `topic_id` of the person's settings, for `state.*` only; null: not in yet."""
     note: Required[str | None]
-    """An obstacle or a warning, in English."""
+    """The messages of `notes` in one text; null: there are none."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
 
 class AccountRoom(TypedDict, total=False):
     """One group of the account or of this device."""
@@ -190,7 +200,9 @@ class AccountRoom(TypedDict, total=False):
     status: Required[Literal["in", "local", "offered", "waiting"]]
     """`in`: this device is in it. `waiting`: it is on its way in. `offered`: `account.add` enters it. `local`: it stays on this device until `account.add` shares it."""
     note: Required[str | None]
-    """An obstacle or a warning, in English."""
+    """The messages of `notes` in one text; null: there are none."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
 
 class AccountUnlockParams(TypedDict, total=False):
     """Params of `account.unlock`."""
@@ -921,6 +933,13 @@ class GossipFigures(TypedDict, total=False):
     prunes: Required[int]
     """Times that a neighbour was asked to send only the ids of new messages."""
 
+class GroupApproveParams(TypedDict, total=False):
+    """Params of `group.approve`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    endpoint_id: Required[str]
+    """A device of `join_requests` in `group.members`."""
+
 class GroupChange(TypedDict, total=False):
     """One change of a group's members."""
     change: Required[Literal["device_added", "device_removed", "joined", "keeper_added", "keeper_removed", "removed", "role"]]
@@ -935,15 +954,17 @@ class GroupChange(TypedDict, total=False):
 class GroupChangeResult(TypedDict, total=False):
     """A change that is saved. Members learn of it as soon as they are reached."""
     note: Required[str | None]
-    """A warning in English."""
+    """The messages of `notes` in one text; null: there are none."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
 
 class GroupChangedEvent(EventHeader, total=False):
-    """The result of `group.members` has changed: its people, `pending_handovers` or `standing`."""
+    """The result of `group.members` has changed: its people, rulings, requests or `standing`, for example."""
     type: Required[Literal["group.changed"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
-    standing: Required[Literal["active", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"]]
-    """`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is no longer a member. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. `in_doubt`: it keeps its data, but cannot take part until an admin confirms it."""
+    standing: Required[Literal["active", "declined", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"]]
+    """`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is no longer a member. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. `in_doubt`: it keeps its data, but cannot take part until an admin confirms it. `declined`: an admin has turned its request down."""
     changes: Required[list[GroupChange]]
     """A newcomer's first event lists everybody."""
 
@@ -972,7 +993,18 @@ class GroupCreateResult(TypedDict, total=False):
     remembered: Required[bool]
     """false: the group ends with this process, see `note`."""
     note: Required[str | None]
-    """A warning in English."""
+    """The messages of `notes` in one text; null: there are none."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
+
+class GroupDeclineParams(TypedDict, total=False):
+    """Params of `group.decline`. Give `endpoint_id` or `endpoint_ids`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    endpoint_id: str | None
+    """A device of `join_requests` in `group.members`."""
+    endpoint_ids: list[str] | None
+    """Several of them, which take one record of the log together."""
 
 class GroupDoubt(TypedDict, total=False):
     """Somebody who cannot take part until an admin decides, with `group.confirm` or `group.remove`."""
@@ -1035,6 +1067,8 @@ class GroupInvitation(TypedDict, total=False):
     """Only an `open` invitation can be used."""
     heard: Required[bool]
     """false: no other device or keeper is known to have heard of it, so this node should stay online. See `group.heard`."""
+    approval: Required[bool]
+    """true: it only lets people ask the admins. It never runs out, and `uses` and `expires_at_ms` have their largest values."""
 
 class GroupInvitationsParams(TypedDict, total=False):
     """Params of `group.invitations`."""
@@ -1051,6 +1085,14 @@ class GroupInvitationsResult(TypedDict, total=False):
     """One page, ordered by id."""
     cursor: Required[str | None]
     """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
+
+class GroupJoinRequestEvent(EventHeader, total=False):
+    """Somebody asks to get in, and this node is an admin's: ask its user to approve or decline."""
+    type: Required[Literal["group.join_request"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    join_requests: Required[list[JoinRequest]]
+    """New or changed; `group.members` has all."""
 
 class GroupLateEvent(EventHeader, total=False):
     """This node has taken data of a device that was removed, has left or is in doubt. It may have been written before that. The counts are those since the last such event."""
@@ -1076,8 +1118,8 @@ class GroupLateEvent(EventHeader, total=False):
 
 class GroupMembersResult(TypedDict, total=False):
     """Who is in a group, by what this node knows. The lists are empty until it is let in."""
-    standing: Required[Literal["active", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"]]
-    """`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is no longer a member. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. `in_doubt`: it keeps its data, but cannot take part until an admin confirms it."""
+    standing: Required[Literal["active", "declined", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"]]
+    """`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is no longer a member. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. `in_doubt`: it keeps its data, but cannot take part until an admin confirms it. `declined`: an admin has turned its request down."""
     person: Required[str | None]
     """This node's person; null: it is out, or a keeper."""
     role: Required[Literal["admin", "member", "owner"] | None]
@@ -1100,6 +1142,14 @@ class GroupMembersResult(TypedDict, total=False):
     """Linked devices to which this node has yet to send earlier private messages' keys."""
     away: Required[list[Person]]
     """Those who have no device here, but can return by their key until `group.remove`. The owner, and a person whose last device was removed, are in `people` too."""
+    admins_only: Required[bool]
+    """true: only admins can post, edit and write shared keys."""
+    hidden: Required[list[str]]
+    """The former members whose messages are hidden."""
+    join_requests: Required[list[JoinRequest]]
+    """For an admin: who asks to get in."""
+    awaits_approval: Required[bool]
+    """true: this node waits for an admin's decision."""
 
 class GroupParams(TypedDict, total=False):
     """Params of the methods that need only the group."""
@@ -1114,6 +1164,8 @@ class GroupRemoveParams(TypedDict, total=False):
     """The id of a device, a keeper or a person."""
     device_only: bool
     """true: remove only this device. false: remove its person, with all their devices."""
+    hide_messages: bool
+    """true: also hide all that the person has written, and what arrives later, until `group.unhide`. Only an admin can, also for somebody who has gone, but not with `device_only`."""
     dry_run: bool
     """true: change nothing, and return the `note` as far as it is known within 2 s."""
 
@@ -1177,6 +1229,22 @@ class GroupSendPrivateResult(TypedDict, total=False):
     warnings: Required[list[str]]
     """In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet."""
 
+class GroupSetAdminsOnlyParams(TypedDict, total=False):
+    """Params of `group.set_admins_only`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    admins_only: Required[bool]
+    """false: every member may post again."""
+
+class GroupSetReadOnlyParams(TypedDict, total=False):
+    """Params of `group.set_read_only`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    endpoint_id: Required[str]
+    """The id of a device, a keeper or a person."""
+    read_only: Required[bool]
+    """false: the person may write again."""
+
 class GroupSetRoleParams(TypedDict, total=False):
     """Params of `group.set_role`."""
     topic_id: Required[str]
@@ -1187,6 +1255,13 @@ class GroupSetRoleParams(TypedDict, total=False):
     """The new role of its person."""
     dry_run: bool
     """true: change nothing, and return the `note` as far as it is known within 2 s."""
+
+class GroupUnhideParams(TypedDict, total=False):
+    """Params of `group.unhide`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    endpoint_id: Required[str]
+    """The id of a device, a keeper or a person."""
 
 class GroupWaitParams(TypedDict, total=False):
     """Params of `group.wait`."""
@@ -1316,6 +1391,15 @@ class InitializeResult(TypedDict, total=False):
     """Problems that did not prevent the start, such as an unknown key in a configuration file; English sentences."""
     restored_topics: Required[int]
     """Number of topics that were joined again because of `remember` in `topic.join`."""
+
+class JoinRequest(TypedDict, total=False):
+    """Somebody who asks to get in, until `group.approve` or `group.decline`."""
+    endpoint_id: Required[str]
+    """The device, to pass to those two methods."""
+    greeting: Required[str]
+    """A stranger's own words, which prove nothing. Show them only as plain text."""
+    invitation_id: Required[str]
+    """The invitation by which it asks."""
 
 class LaggedEvent(EventHeader, total=False):
     """Events were dropped because the application read too slowly. `seq` identifies the first of them. If `topic_id` is null, the application may have missed state changes. Resynchronise with `health.get`, `peer.list` and `topic.list`."""
@@ -1821,6 +1905,8 @@ class Person(TypedDict, total=False):
     """Its devices, whether they are online or not."""
     excess: Required[bool]
     """true: its invitation or link was used more often than allowed, by members who could not reach each other. An admin should confirm or remove it."""
+    read_only: Required[bool]
+    """true: an admin has forbidden this person to write."""
 
 class PingResult(TypedDict, total=False):
     """Result of `ping`."""
@@ -1887,7 +1973,9 @@ class ProfileBackupResult(TypedDict, total=False):
     size: Required[int]
     """Size of the backup in bytes."""
     warnings: Required[list[str]]
-    """Sentences to show to the user."""
+    """The messages of `notes`."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
     damaged: Required[bool]
     """true: the profile has damaged or unreadable files, and the backup lacks their data."""
     kept_as: Required[str | None]
@@ -1921,7 +2009,9 @@ class ProfileRestoreParams(TypedDict, total=False):
 class ProfileRestoreResult(TypedDict, total=False):
     """Result of `profile.restore`."""
     warnings: Required[list[str]]
-    """Sentences to show to the user."""
+    """The messages of `notes`."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
 
 class ProviderRegisterParams(TypedDict, total=False):
     """Params of `provider.register`."""
@@ -2099,6 +2189,15 @@ class ResolvedAddress(TypedDict, total=False):
     """`host:port`, IPv6 in brackets."""
     sources: Required[list[Literal["dht", "dns", "local", "pkarr", "provider"]]]
     """The sources that reported this address."""
+
+class ResultNote(TypedDict, total=False):
+    """A warning or an obstacle, which an application can show as it is or in its own words."""
+    code: Required[str]
+    """One of those in docs/reference/notes.md. Later versions add codes."""
+    message: Required[str]
+    """The note in English, for codes that you do not word yourself."""
+    values: Required[dict[str, int | str | list[str]]]
+    """Its ids and counts, which depend on `code`."""
 
 class RpcFigures(TypedDict, total=False):
     """Metrics for the JSON-RPC connection between the application and the sidecar."""
@@ -2712,7 +2811,7 @@ class TopicInfo(TypedDict, total=False):
     """The role of each neighbour by its id, see `topic.neighbor_up`."""
     shared_state: Required[StateParams | None]
     """The limit in use; null: no shared state."""
-    standing: Required[Literal["active", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"] | None]
+    standing: Required[Literal["active", "declined", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"] | None]
     """As in `group.members`; null: it is no group."""
     joined_at_ms: Required[int | None]
     """Unix time in milliseconds at which this node first joined the topic. It survives restarts if the topic is remembered or private, or has history or state. null: it was joined with an older version, which did not record the time."""
@@ -2761,6 +2860,8 @@ class TopicInviteParams(TypedDict, total=False):
     """Only in a group: how many times the invitation can be used. null: one."""
     expires_in_ms: int | None
     """Only in a group: how long the invitation is valid. null: 7 days."""
+    approval: bool
+    """Only in a group, and without `role`, `uses` and `expires_in_ms`. true: it admits nobody, but lets anybody ask the admins, so it may be published. Show its `notes` first."""
     private_messages: bool
     """Only with `role` `device`. true: the new device can also read this person's earlier private messages, once this node has heard of it."""
 
@@ -2771,7 +2872,11 @@ class TopicInviteResult(TypedDict, total=False):
     invitation_id: str
     """Only in a group: for `group.withdraw`."""
     expires_at_ms: int
-    """Only in a group: Unix time in ms."""
+    """Only in a group, without `approval`: Unix time in ms."""
+    note: str
+    """Only with `approval`: the messages of `notes`."""
+    notes: list[ResultNote]
+    """The items of `note`, and absent with it."""
 
 class TopicJoinParams(TypedDict, total=False):
     """Params of `topic.join`. Give `topic`, `topic_id`, `invitation` or `key_hex`."""
@@ -2813,6 +2918,8 @@ class TopicJoinParams(TypedDict, total=False):
     """Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label."""
     invitation: str | None
     """A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned."""
+    greeting: str | None
+    """With an invitation that needs approval: up to 256 bytes of UTF-8 for the admins, which all members can read. Joining with the invitation again replaces it. null: empty. Other invitations ignore it."""
     access: Literal["keeper", "private", "public"] | None
     """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check."""
     follow: FollowParams | None
@@ -2834,6 +2941,8 @@ class TopicJoinResult(TypedDict, total=False):
     """true: the topic is new. false: it was joined or paused before."""
     note: Required[str | None]
     """Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, or a restored device was removed from this group."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
     name: Required[str | None]
     """The topic's name, also from an invitation; null: it has none."""
     access: Required[Literal["keeper", "private", "public"]]
@@ -2848,7 +2957,7 @@ class TopicJoinResult(TypedDict, total=False):
     """The limit in use; null: no shared state."""
     follow: Required[TopicFollowResult | None]
     """The cursor; null without `follow`, and for a keeper."""
-    standing: Required[Literal["active", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"] | None]
+    standing: Required[Literal["active", "declined", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"] | None]
     """As in `group.members`; null: it is no group."""
     fingerprint: Required[str]
     """Eight digits, as in `4821-0937`, for two people to compare: if theirs differ, so does the name or the password. Keep it out of logs, as it helps to guess a password."""
@@ -2872,6 +2981,8 @@ class TopicLeaveResult(TypedDict, total=False):
     """`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run."""
     note: str
     """A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key."""
+    notes: list[ResultNote]
+    """The items of `note`, and absent with it."""
 
 class TopicListParams(TypedDict, total=False):
     """Params of `topic.list`."""
@@ -3247,7 +3358,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: the cursor was unknown, or had already ended."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload
@@ -3510,6 +3621,31 @@ class Call(Protocol):
         self, method: Literal["group.export"], /, *, timeout_s: float = ..., **params: Unpack[GroupExportParams]
     ) -> GroupExportResult:
         """Export the key of this node's person; the owner's is the key of the group."""
+    @overload
+    def __call__(
+        self, method: Literal["group.set_read_only"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetReadOnlyParams]
+    ) -> GroupChangeResult:
+        """Forbid a member to write, on all their devices, or allow it again. Only an admin can."""
+    @overload
+    def __call__(
+        self, method: Literal["group.set_admins_only"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetAdminsOnlyParams]
+    ) -> GroupChangeResult:
+        """Let only admins post, or everybody again. Only an admin can."""
+    @overload
+    def __call__(
+        self, method: Literal["group.unhide"], /, *, timeout_s: float = ..., **params: Unpack[GroupUnhideParams]
+    ) -> GroupChangeResult:
+        """Show a hidden person's messages again. The person stays removed. Only an admin can."""
+    @overload
+    def __call__(
+        self, method: Literal["group.approve"], /, *, timeout_s: float = ..., **params: Unpack[GroupApproveParams]
+    ) -> GroupChangeResult:
+        """Let in somebody of `join_requests`, who need not be online. Only an admin can."""
+    @overload
+    def __call__(
+        self, method: Literal["group.decline"], /, *, timeout_s: float = ..., **params: Unpack[GroupDeclineParams]
+    ) -> GroupChangeResult:
+        """Turn down requests to join. Only a personal invitation then lets those devices in. Only an admin can."""
     @overload
     def __call__(
         self, method: Literal["group.send_private"], /, *, timeout_s: float = ..., **params: Unpack[GroupSendPrivateParams]
@@ -3977,6 +4113,31 @@ class AsyncCall(Protocol):
         self, method: Literal["group.export"], /, *, timeout_s: float = ..., **params: Unpack[GroupExportParams]
     ) -> GroupExportResult:
         """Export the key of this node's person; the owner's is the key of the group."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.set_read_only"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetReadOnlyParams]
+    ) -> GroupChangeResult:
+        """Forbid a member to write, on all their devices, or allow it again. Only an admin can."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.set_admins_only"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetAdminsOnlyParams]
+    ) -> GroupChangeResult:
+        """Let only admins post, or everybody again. Only an admin can."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.unhide"], /, *, timeout_s: float = ..., **params: Unpack[GroupUnhideParams]
+    ) -> GroupChangeResult:
+        """Show a hidden person's messages again. The person stays removed. Only an admin can."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.approve"], /, *, timeout_s: float = ..., **params: Unpack[GroupApproveParams]
+    ) -> GroupChangeResult:
+        """Let in somebody of `join_requests`, who need not be online. Only an admin can."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.decline"], /, *, timeout_s: float = ..., **params: Unpack[GroupDeclineParams]
+    ) -> GroupChangeResult:
+        """Turn down requests to join. Only a personal invitation then lets those devices in. Only an admin can."""
     @overload
     async def __call__(
         self, method: Literal["group.send_private"], /, *, timeout_s: float = ..., **params: Unpack[GroupSendPrivateParams]

@@ -80,7 +80,7 @@ async def test_who_came_by_the_removed_ones_invitation_is_in_doubt_until_confirm
         await shows(ada, topic, shared=b"cem")
         await refused(dan, "not_permitted", "group.confirm", topic_id=topic, endpoint_id=person)
         await refused(ada, "unknown_member", "group.confirm", topic_id=topic, endpoint_id=eve.endpoint_id)
-        assert await confirm(ada, topic, cem) == {"note": None}
+        assert await confirm(ada, topic, cem) == {"note": None, "notes": []}
         await reads(cem, topic, b"after", b"cem")
         await shows(ada, topic, shared=b"cem", only_here=b"cem")
         assert (await members(cem, topic))["person"] == person

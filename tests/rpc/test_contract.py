@@ -42,7 +42,8 @@ ALONE = {
 }
 # The params whose refusal by an older sidecar the released clients explain or work around.
 WITH_FALLBACK = {
-    "topic.join": "access state free_files index",
+    "topic.join": "access state free_files index greeting",
+    "topic.invite": "approval",
     "topic.history": "where search search_fields with_person around after from not_from muted folded unread",
     "topic.count": "by",
     "topic.leave": "cursor_prefix",
@@ -128,6 +129,11 @@ SCENARIO: list[tuple[str, Json]] = [
     ("group.set_role", {"topic_id": GROUP, "endpoint_id": PEER, "role": "admin"}),
     ("group.remove", {"topic_id": GROUP, "endpoint_id": PEER}),
     ("group.confirm", {"topic_id": GROUP, "endpoint_id": PEER}),
+    ("group.set_read_only", {"topic_id": GROUP, "endpoint_id": PEER, "read_only": True}),
+    ("group.set_admins_only", {"topic_id": GROUP, "admins_only": False}),
+    ("group.unhide", {"topic_id": GROUP, "endpoint_id": PEER}),
+    ("group.approve", {"topic_id": GROUP, "endpoint_id": PEER}),
+    ("group.decline", {"topic_id": GROUP, "endpoint_id": PEER}),
     ("group.export", {"topic_id": GROUP}),
     ("group.send_private", {"topic_id": GROUP, "person": PEER, "payload_b64": "aGk="}),
     ("group.replaced", {"topic_id": GROUP}),
@@ -150,7 +156,7 @@ SCENARIO: list[tuple[str, Json]] = [
 ]
 # These need another peer, or a message's id.
 FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond", "topic.retract"}
-FAILS |= {"group.enrol"}
+FAILS |= {"group.enrol", "group.set_read_only", "group.unhide", "group.approve", "group.decline"}
 FAILS |= {"blob.write", "group.revert", "group.send_private", "profile.backup", "profile.restore"}
 FAILS |= {"topic.request", "topic.send", "group.withdraw", "group.set_role", "group.remove", "group.confirm"}
 FAILS |= {"topic.edit", "topic.react", "account.join", "account.unlock", "account.remove", "account.fetch"}

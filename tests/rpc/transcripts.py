@@ -75,10 +75,22 @@ GAINED = {
     ("subscription",): {"warnings": []},
     ("changed", "persisted"): {"warnings": "<array>"},
 }
-# What `node.info` and `topic.list` gained after release 0.2.0, by a member that only they have.
+# What results gained after release 0.2.0, by a member that only they have.
 OPTIONAL = {
     "created": ["fingerprint"],
     "udp_blocked": ["working_offline"],
+    "note": ["notes"],
+    "warnings": ["notes"],
+    "excess": ["read_only"],
+    "used_by": ["approval"],
+    "is_last_admin": [
+        "admins_only",
+        "hidden",
+        "join_requests",
+        "join_requests_full",
+        "awaits_approval",
+        "request",
+    ],
     "join_attempts": [
         "joined_at_ms",
         "mirror",

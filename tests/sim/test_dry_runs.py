@@ -65,6 +65,7 @@ async def ask_and_do(laptop, method, **params):
     await sleep(10)
     dry, real = await ask(laptop, method, **params), await outcome(laptop, method, **params)
     assert (dry.get("error"), dry.get("note")) == (real.get("error"), real.get("note")), (method, params)
+    assert dry.get("notes") == real.get("notes")
     assert (dry.get("exposed"), dry.get("unknown")) == (real.get("exposed"), real.get("unknown"))
     return real.get("error") or real.get("note") or ""
 

@@ -29,6 +29,7 @@ from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.topics.invitation import ACCOUNT_PREFIX, PREFIX
 from kukuri_sidecar.node.topics.inviting import invite_to_group
 from kukuri_sidecar.node.topics.leaving import CONNECT_S
+from kukuri_sidecar.notes import Note, noted
 from kukuri_sidecar.proto.group.account import core
 from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.proto.group.account.removing import Removal
@@ -44,40 +45,68 @@ SYNC_S, HEARING_S = 2.0, 3.0  # A removal waits at most this long before it is m
 OPENING_S = 10.0  # Ours: locking waits this long for private messages, enough for tens of thousands.
 KEEPER_LINK_MS = 7 * 86_400_000
 ENROLLING_S = 3.0  # Ours: locking waits this long for a keeper that is being asked.
-UNKEPT = "the account has no keeper yet, so its secret alone brings nothing back: unlock it while online"
-UNLISTED = (
+UNKEPT = Note(
+    "account_unkept",
+    "the account has no keeper yet, so its secret alone brings nothing back: unlock it while online",
+)
+UNLISTED = Note(
+    "keepers_unlisted",
     "the account's keepers are not in the configuration, so its secret alone will not find them: add a "
-    "ticket to `keepers` or `former_keepers`, or join with `bootstrap`"
+    "ticket to `keepers` or `former_keepers`, or join with `bootstrap`",
 )
-LOST = (
+LOST = Note(
+    "keeper_lacks_account",
     "a keeper has not shown that it holds the account, so the secret may bring nothing back: stay online, "
-    "and if this lasts, ask the keeper's operator, or unlock the account to try another"
+    "and if this lasts, ask the keeper's operator, or unlock the account to try another",
 )
-BEHIND = "the account is not yet at the keepers that the configuration asks for: unlock it while online"
-STRANDED = "the account has only former keepers, and stays there as one was removed: link a current keeper"
-REFUSED = (
+BEHIND = Note(
+    "keepers_outdated",
+    "the account is not yet at the keepers that the configuration asks for: unlock it while online",
+)
+STRANDED = Note(
+    "only_former_keepers",
+    "the account has only former keepers, and stays there as one was removed: link a current keeper",
+)
+REFUSED = Note(
+    "keeper_refused",
     "a keeper has refused the account, so the secret may bring nothing back: ask the keeper's operator "
-    "whether it enrols, has space, and has not deleted the account"
+    "whether it enrols, has space, and has not deleted the account",
 )
-UNSAVED = (
+UNSAVED = Note(
+    "keeper_behind",
     "a keeper has not saved the account's latest changes, so the secret may not bring back all groups: if "
-    "this lasts, delete large settings, or ask the keeper's operator to check its quota and disk"
+    "this lasts, delete large settings, or ask the keeper's operator to check its quota and disk",
 )
-REPLACED = (
+REPLACED = Note(
+    "keeper_replaced",
     "another identity answers at the address of the account's keeper, so the secret may bring nothing back: "
-    "ask the keeper's operator for its new ticket"
+    "ask the keeper's operator for its new ticket",
 )
-LAST_KEEPER = "without the account's last keeper, its secret alone brings nothing back: link another"
-KEYLESS = (
+LAST_KEEPER = Note(
+    "last_keeper", "without the account's last keeper, its secret alone brings nothing back: link another"
+)
+KEYLESS = Note(
+    "person_keys_lacking",
     "this device lacks the person's key of these groups, so it cannot link or remove devices there; keep "
-    "the recovery secret, as joining with it opens the keys that the account had: {}"
+    "the recovery secret, as joining with it opens the keys that the account had",
 )
-LAST_COPY = "this is the last device, so the keys of these groups, which it is not in, are erased: {}"
-ENDS_LINKS = "this ends the unused links to the account ({}), so make new ones on another device"
-UNHEARD = "no other device or keeper is online, so the account goes on listing this device"
-UNHEARD_KEYS = (
+LAST_COPY = Note(
+    "person_keys_erased",
+    "this is the last device, so the keys of these groups, which it is not in, are erased",
+)
+TROUBLE = Note("account_failed", "{}", "kind")
+ENDS_LINKS = Note(
+    "account_links_ended",
+    "this ends the unused links to the account ({}), so make new ones on another device",
+    "count",
+)
+UNHEARD = Note(
+    "account_leave_unheard", "no other device or keeper is online, so the account goes on listing this device"
+)
+UNHEARD_KEYS = Note(
+    "person_keys_unreported",
     "nor does the account know that this device now stores the person's key of these groups, "
-    "so treat them as exposed if it is stolen: {}"
+    "so treat them as exposed if it is stolen",
 )
 
 
@@ -103,7 +132,7 @@ class Account:
         self._enrolment, self._is_enrolling, self._is_offered = enrolment, False, False
         self._keeping, self._is_closed = Keeping(driver, self.wake), False
         self._locks_at, self._locks_at_ms = inf, 0
-        self._trouble: str | None = None  # Why the latest round of work has failed.
+        self._trouble: Note | None = None  # Why the latest round of work has failed.
         self._told: dict[str, Any] = {}
         groups.follower = self
 
@@ -191,13 +220,12 @@ class Account:
                     "topic_id": room.topic_id.hex(),
                     "person": hex_or_none(room.person),
                     "left_by": [one.hex() for one in room.left_by],
-                    "note": room.note or (CATCHING_UP if room.topic_id in behind else None),
                 }
+                | _noted(room.note or (CATCHING_UP if room.topic_id in behind else None))
                 for room in status.rooms
             ],
             "store": self.store.topic_id.hex() if is_in else None,
-            "note": self._trouble or status.note or self._keeper_note(),
-        }
+        } | _noted(self._trouble or status.note or self._keeper_note())
 
     async def begin(self, secret: bytes) -> None:
         """Do the first work after a join, which has unlocked if it had the secret."""
@@ -241,11 +269,11 @@ class Account:
         # It names no expiry, as the other clock may be off by more than these few minutes.
         return ACCOUNT_PREFIX + invite_to_group(home.topic, *around, "member", seed, 0).removeprefix(PREFIX)
 
-    async def remove(self, device: bytes) -> tuple[Removal, str | None]:
+    async def remove(self, device: bytes) -> tuple[Removal, list[Note]]:
         """Catch up, remove a device everywhere, and wait for those who can hear of it now."""
         rules = self._checked()
         await _wait(SYNC_S, lambda: rules.is_unlocked and any(map(self._is_catching_up, self._groups.open)))
-        note = self._begin_removal(self._checked(), self._driver.groups(), device)
+        notes = self._begin_removal(self._checked(), self._driver.groups(), device)
         is_superseded = self._enrolment.roll.is_superseded(device, self._driver.home)
         self.completeness.removing(device)
         await self._work()
@@ -255,14 +283,14 @@ class Account:
         await _wait(
             HEARING_S, lambda: any(map(self._driver.has_contact, self._checked().removal(device).pending))
         )
-        return self._checked().removal(device), note()
+        return self._checked().removal(device), notes()
 
-    def rehearse_removal(self, device: bytes) -> tuple[Removal, str | None]:
+    def rehearse_removal(self, device: bytes) -> tuple[Removal, list[Note]]:
         """Return what ``remove`` would, without changing anything."""
         rules, groups = self._rehearsal()
-        note = self._begin_removal(rules, groups, device)
+        notes = self._begin_removal(rules, groups, device)
         rules.work()
-        return rules.removal(device), note()
+        return rules.removal(device), notes()
 
     async def add_room(self, room: TopicId) -> None:
         """Share a local group, or enter an offered one."""
@@ -292,23 +320,23 @@ class Account:
         self._checked().release(device)
         await self._work()
 
-    async def leave(self) -> str | None:
-        """Store the keys that we can open, close, and return a warning. The caller erases the home."""
+    async def leave(self) -> list[Note]:
+        """Store the keys that we can open, close, and return warnings. The caller erases the home."""
         await self._driver.home.finish_connecting()
         async with self._working:
-            plan, note = self._begin_leave(self._checked())
+            plan, notes = self._begin_leave(self._checked())
             await self._driver.carry_out(plan, self._rules.obstacles)
             self.close()
         for group in self._driver.groups().values():
             group.keeps_person, group.kin = False, set()
-        return note()
+        return notes()
 
-    def rehearse_leave(self) -> str | None:
+    def rehearse_leave(self) -> list[Note]:
         """Return what ``leave`` would, without changing anything."""
         rules, _ = self._rehearsal()
-        _, note = self._begin_leave(rules)
+        _, notes = self._begin_leave(rules)
         rules.lock()
-        return note()
+        return notes()
 
     # --- private methods -----------------------------------------------------------------------------------
 
@@ -318,34 +346,34 @@ class Account:
 
     def _begin_removal(
         self, rules: core.Account, groups: Mapping[bytes, Group], device: bytes
-    ) -> Callable[[], str | None]:
-        """Return what makes the note, once the rules have worked."""
-        notes = [LAST_KEEPER] if list(self._driver.home.people.keepers) == [device] else []
+    ) -> Callable[[], list[Note]]:
+        """Return what makes the notes, once the rules have worked."""
+        of_keeper = [LAST_KEEPER] if list(self._driver.home.people.keepers) == [device] else []
         removal = RemovalFromAll({self._groups.open[TopicId(room)]: groups[room] for room in groups}, device)
         rules.remove(device)
-        return lambda: "; ".join(filter(None, [*notes, removal.note()])) or None
+        return lambda: of_keeper + removal.notes()
 
-    def _begin_leave(self, rules: core.Account) -> tuple[Plan, Callable[[], str | None]]:
-        """Return the last plan, and what makes the note once the rules are locked."""
+    def _begin_leave(self, rules: core.Account) -> tuple[Plan, Callable[[], list[Note]]]:
+        """Return the last plan, and what makes the notes once the rules are locked."""
         home, links = rules.home, OpenInvitations(rules.home)
         status, (plan, keyless) = rules.status(), rules.leave()
 
-        def note() -> str | None:
-            notes = [KEYLESS.format(_names(status, keyless))] if keyless else []
+        def warnings() -> list[Note]:
+            notes = [_naming(KEYLESS, status, keyless)] if keyless else []
             others = home.roster.active.keys() - {home.device.endpoint_id}
             has_others = len(others) > 1  # The paper device is one.
             offered = {one.topic_id for one in status.rooms if one.recoverable} - self._driver.groups().keys()
             if offered and not has_others:
-                notes.append(LAST_COPY.format(_names(status, offered)))
+                notes.append(_naming(LAST_COPY, status, offered))
             if lost := links.lost():
-                notes.append(ENDS_LINKS.format(len(lost)))
+                notes.append(ENDS_LINKS.of(len(lost)))
             if home.is_in and has_others and not self._driver.home.topic.join.neighbors:
                 notes.append(UNHEARD)
                 if plan.keys:
-                    notes.append(UNHEARD_KEYS.format(_names(status, plan.keys)))
-            return "; ".join(notes) or None
+                    notes.append(_naming(UNHEARD_KEYS, status, plan.keys))
+            return notes
 
-        return plan, note
+        return plan, warnings
 
     async def _work(self) -> bool:
         """Carry out one plan, and return whether waiting can bring more work."""
@@ -360,7 +388,7 @@ class Account:
                 await self._driver.carry_out(plan, self._rules.obstacles)
                 await self._enrol()
             except SidecarError as error:
-                self._tell(error.message)
+                self._tell(TROUBLE.of(error.kind, shown=[error.message]))
                 raise
             except BaseException:  # If the host has cancelled its call, ``run`` finishes the work.
                 self.wake()
@@ -374,7 +402,7 @@ class Account:
         roll = self._enrolment.roll
         return bool(roll.current) and roll.facts(self._driver.home).wants_mark
 
-    def _keeper_note(self) -> str | None:
+    def _keeper_note(self) -> Note | None:
         home, peers = self._driver.home, self._groups.peers
         keepers, note = list(map(EndpointId, home.people.keepers)), self._enrolment_note()
         if note in (UNKEPT, LOST, BEHIND) and self._enrolment.is_refused(home.topic.topic_id):
@@ -383,7 +411,7 @@ class Account:
             return note or REPLACED
         return note or (UNSAVED if self._keeping.behind.intersection(keepers) else None)
 
-    def _enrolment_note(self) -> str | None:
+    def _enrolment_note(self) -> Note | None:
         home, roll = self._driver.home, self._enrolment.roll
         if not (active := roll.of(home)):
             return UNKEPT if self._may_enrol() else UNLISTED if roll.listed and home.people.keepers else None
@@ -402,7 +430,7 @@ class Account:
             applicant.invite_to_home = lambda expires_ms: self._checked().link("keeper", expires_ms)
             await applicant.enrol(self._driver.home)
 
-    def _tell(self, trouble: str | None) -> None:
+    def _tell(self, trouble: Note | None) -> None:
         self._trouble = trouble
         if not self._is_closed and (now := self.describe()) != self._told:
             self._told = now
@@ -445,8 +473,13 @@ class Account:
         self.wake()
 
 
-def _names(status: Status, rooms: Container[bytes]) -> str:
-    return ", ".join(repr(one.name or one.topic_id.hex()) for one in status.rooms if one.topic_id in rooms)
+def _naming(note: Note, status: Status, rooms: Container[bytes]) -> Note:
+    return note.about({one.topic_id.hex(): one.name for one in status.rooms if one.topic_id in rooms})
+
+
+def _noted(note: Note | None) -> dict[str, object]:
+    text, notes = noted([note])
+    return {"note": text, "notes": notes}
 
 
 async def _wait(most_s: float, is_due: Callable[[], bool]) -> None:

@@ -12,13 +12,16 @@ from kukuri_sidecar.node.account.driver import NodeDriver
 from kukuri_sidecar.node.account.inventory import Inventory
 from kukuri_sidecar.node.replication.local_copy import LocalCopy
 from kukuri_sidecar.node.room_files.service import RoomFiles
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.proto.group.account.status import Room
 from kukuri_sidecar.proto.history.state_exchange import StateExchange
 from kukuri_sidecar.wire.account import Report, decode_name, decode_report
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
 
 READING_S = 10.0  # Ours: a removal must answer well within the 30 s for which clients wait.
-CATCHING_UP = "this device is still catching up: keep it online, and another device or member too"
+CATCHING_UP = Note(
+    "catching_up", "this device is still catching up: keep it online, and another device or member too"
+)
 
 
 def has_all_of(copy: LocalCopy, device: bytes, since: float = -inf) -> bool:

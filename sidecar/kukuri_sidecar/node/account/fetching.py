@@ -18,6 +18,7 @@ from kukuri_sidecar.node.blobs.progress import RequestId
 from kukuri_sidecar.node.replication.local_copy import LocalCopy
 from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.topics.joining import Joining
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.proto.group.account.core import Account
 from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.proto.group.keyring import random_bytes
@@ -32,20 +33,40 @@ MAX_UNREADABLE = 1_000  # The result names this many files of one group.
 ROOMS_AT_ONCE = 4  # Ours: a group that waits must not hold up the others.
 ASK_AGAIN_S = 2.0
 
-AWAY = "the other device was not reached: keep both online, and resume the group where it is paused"
-OUTSIDE = "this device is not in the group as the same person: see account.get"
-LEFT = "this device has left or declined the group: enter it with account.add"
-NO_KEY = "the person's key has not reached the account: export it on the other device"
-LACKING = "some messages or values did not arrive: check this device's limits for the group, and health.get"
-UNSOUND = "some messages or values cannot be read or saved: see health.get on both devices"
-UNANSWERED = "the other device has not said what it holds: keep it online, and update it"
-WITHHELD = (
-    "the other device has not handed over all private messages: unlock this one, and release it if it is held"
+AWAY = Note(
+    "device_unreached",
+    "the other device was not reached: keep both online, and resume the group where it is paused",
 )
-NO_FILE = "a file was not fetched ({})"
-NO_LIST = NO_FILE + ", and the other device has not said whether it holds it: update it, and call again"
-UNREADABLE = (
-    "the other device can no longer read a file that it held ({} in all): restore them, or give them up"
+OUTSIDE = Note("not_same_person", "this device is not in the group as the same person: see account.get")
+LEFT = Note("group_left", "this device has left or declined the group: enter it with account.add")
+NO_KEY = Note(
+    "person_key_unshared", "the person's key has not reached the account: export it on the other device"
+)
+LACKING = Note(
+    "data_lacking",
+    "some messages or values did not arrive: check this device's limits for the group, and health.get",
+)
+UNSOUND = Note(
+    "data_unreadable", "some messages or values cannot be read or saved: see health.get on both devices"
+)
+UNANSWERED = Note(
+    "device_unanswered", "the other device has not said what it holds: keep it online, and update it"
+)
+WITHHELD = Note(
+    "private_messages_withheld",
+    "the other device has not handed over all private messages: unlock this one, and release it if it is "
+    "held",
+)
+NO_FILE = Note("file_unfetched", "a file was not fetched ({})")
+FAILED = Note("fetch_failed", "{}", "kind")
+NO_LIST = Note(
+    "file_unfetched_unlisted",
+    f"{NO_FILE}, and the other device has not said whether it holds it: update it, and call again",
+)
+UNREADABLE = Note(
+    "files_unreadable",
+    "the other device can no longer read a file that it held ({} in all): restore them, or give them up",
+    "count",
 )
 
 
@@ -54,12 +75,15 @@ class Outcome(NamedTuple):
 
     fetched: list[bytes]
     incomplete: list[bytes]
-    note: str | None
+    notes: list[Note]
     unreadable: list[Unreadable]
 
 
 class _Incomplete(Exception):
-    """Its text says why."""
+    """Its note says why."""
+
+    def __init__(self, note: Note) -> None:
+        self.note = note
 
 
 class Fetch:
@@ -79,7 +103,7 @@ class Fetch:
         self._places = anyio.Semaphore(ROOMS_AT_ONCE)
         self._file_places = anyio.Semaphore(FILES_AT_ONCE)
         self._unreadable: dict[bytes, list[Unreadable]] = {}
-        self._reasons: dict[bytes, str | None] = {}
+        self._reasons: dict[bytes, Note | None] = {}
         self._room_count = self._file_count = self._files_done = 0
 
     async def run(self, work: Callable[[], Awaitable[object]]) -> Outcome:
@@ -96,7 +120,10 @@ class Fetch:
         try:
             await self._compare(self._driver.state)
         except _Incomplete as reason:
-            return Outcome([], self._completeness.rooms_of(self._device), str(reason), [])
+            rooms = self._completeness.rooms_of(self._device)
+            return Outcome(
+                [], rooms, [reason.note.about(dict.fromkeys(one.hex() for one in rooms), "{note}")], []
+            )
         # The other device may report further groups meanwhile.
         while rooms := [one for one in self._completeness.rooms_of(self._device) if one not in self._reasons]:
             await work()
@@ -106,29 +133,32 @@ class Fetch:
                 for room in rooms:
                     tasks.start_soon(self._try, TopicId(room))
         await work()
-        names: dict[str, list[str]] = {}
+        names: dict[Note, dict[str, str | None]] = {}
         for one in self._rules().status().rooms:
             lacks_key = one.topic_id in self._reasons and self._completeness.lacks_key(one, self._device)
             if lacks_key and (self._unreadable.pop(one.topic_id, []) or not self._reasons[one.topic_id]):
                 self._reasons[one.topic_id] = NO_KEY
             if why := self._reasons.get(one.topic_id):
-                names.setdefault(why, []).append(repr(one.name or one.topic_id.hex()))
+                names.setdefault(why, {})[one.topic_id.hex()] = one.name
         whole = sorted(room for room, why in self._reasons.items() if not why)
         if UNREADABLE in names:
-            names[UNREADABLE.format(sum(map(len, self._unreadable.values())))] = names.pop(UNREADABLE)
-        note = "; ".join(f"in {', '.join(some)}, {why}" for why, some in names.items())
+            names[UNREADABLE.of(sum(map(len, self._unreadable.values())))] = names.pop(UNREADABLE)
+        notes = [why.about(some, "in {topics}, {note}") for why, some in names.items()]
         unreadable = [
             one for room in sorted(self._unreadable) for one in self._unreadable[room][:MAX_UNREADABLE]
         ]
-        return Outcome(whole, sorted(self._reasons.keys() - whole), note or None, unreadable)
+        return Outcome(whole, sorted(self._reasons.keys() - whole), notes, unreadable)
 
     async def _try(self, room: TopicId) -> None:
         try:
             async with self._places:
                 await self._fetch(room)
             self._reasons[room] = None
-        except (_Incomplete, SidecarError, DecodeError) as reason:
-            self._reasons[room] = str(reason)
+        except _Incomplete as reason:
+            self._reasons[room] = reason.note
+        except (SidecarError, DecodeError) as error:
+            kind = error.kind if isinstance(error, SidecarError) else "undecodable"
+            self._reasons[room] = FAILED.of(kind, shown=[error])
         self._tell()
 
     async def _fetch(self, room: TopicId) -> None:
@@ -224,7 +254,7 @@ class Fetch:
         if files.is_cut_off:
             raise _Incomplete(AWAY)
         if files.failure:
-            raise _Incomplete((NO_FILE if has_list else NO_LIST).format(files.failure))
+            raise _Incomplete((NO_FILE if has_list else NO_LIST).of(shown=[files.failure]))
         return files.unreadable
 
     def _count_file(self) -> None:

@@ -14,6 +14,7 @@ from kukuri_sidecar.node.enrolment.service import Enrolment
 from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.service import Service
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.ids import TopicId
 
@@ -114,12 +115,12 @@ class Accounts(Service):
                 entering.read(self._groups, text, bootstrap), private_messages=private_messages, name=name
             )
 
-    async def leave(self) -> str | None:
-        """Leave the account, and return a warning. Raises ModeMismatch or StorageError."""
+    async def leave(self) -> list[Note]:
+        """Leave the account, and return warnings. Raises ModeMismatch or StorageError."""
         async with self._lock:
-            note = await self.require().leave()
+            notes = await self.require().leave()
             await self._erase()
-            return note
+            return notes
 
     async def _enter(self, entrance: Entrance, *, private_messages: bool, name: str) -> None:
         if self.current and not self.current.is_empty:

@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from kukuri_sidecar.node.blobs.long_paths import LONG_CHARS, extended
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.wire.collection import refusal
 
 _ID = "[0-9a-f]{64}"
@@ -26,7 +27,10 @@ _STORED = re.compile(
     rf"blobs/{_ID}\.(json|tree|data)|blobs/folders-1/{_ID}\.(folder|trees|files(/.+)?)"
     r"|sealed-files/[0-9a-f]+/[0-9a-f]+"
 )
-NO_IDENTITY = "the backup lacks the node's key, which the application supplies: keep a copy of that too"
+NO_IDENTITY = Note(
+    "backup_lacks_identity",
+    "the backup lacks the node's key, which the application supplies: keep a copy of that too",
+)
 
 Report = Callable[[int, int], None]
 """Is told the bytes that are done and those that are expected. It raises to stop the work."""

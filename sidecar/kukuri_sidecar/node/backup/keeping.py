@@ -14,10 +14,15 @@ from kukuri_sidecar.node.backup.summary import mark_of
 from kukuri_sidecar.node.blobs.ownership import is_plain
 from kukuri_sidecar.node.storage.durable import UNFINISHED_BACKUP
 from kukuri_sidecar.node.storage.profile import rename_durably
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.wire.collection import as_text
 
-KEPT = "the earlier backup is kept as {}, because {}"
-REPLACED = "this backup replaces {}, which was kept when another device wrote to this path"
+KEPT = Note("earlier_backup_kept", "the earlier backup is kept as {}, because {}", "name")
+REPLACED = Note(
+    "kept_backup_replaced",
+    "this backup replaces {}, which was kept when another device wrote to this path",
+    "name",
+)
 KEPT_STEM_CHARS, KEPT_SUFFIX_CHARS = 40, 12  # At 4 bytes each, the name stays within 255 bytes.
 
 
@@ -29,7 +34,7 @@ class Succession:
     """
 
     def __init__(self, path: Path, judge: Callable[[Path], Verdict], *, overwrite: bool) -> None:
-        self.warnings: list[str] = []
+        self.warnings: list[Note] = []
         self.kept_as: str | None = None
         self._path, self._shared = path, f"-shared-{mark_of(path.name)}"
         self._stem, self._suffix = path.stem[:KEPT_STEM_CHARS], path.suffix[:KEPT_SUFFIX_CHARS]
@@ -62,11 +67,11 @@ class Succession:
             if not reason:
                 with suppress(OSError):  # The next backup tries again.
                     copy.unlink()
-                    self.warnings.append(REPLACED.format(as_text(copy.name)))
+                    self.warnings.append(REPLACED.of(as_text(copy.name)))
 
     def _tell(self, kept: Path, reason: str) -> None:
         self.kept_as = self.kept_as or as_text(kept.name)
-        self.warnings.append(KEPT.format(as_text(kept.name), reason))
+        self.warnings.append(KEPT.of(name := as_text(kept.name), shown=[name, reason]))
 
     def _new_name(self, *, is_shared: bool) -> Path:
         mark = f".kept-{time.strftime('%Y-%m-%d')}-{os.urandom(4).hex()}{self._shared * is_shared}"

@@ -14,26 +14,38 @@ from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, Memory, split_homes
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.proto.group import asking
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import encode_record
 from kukuri_sidecar.wire.keys import SecretKey
 
-THIEF_STAYS = (
+THIEF_STAYS = Note(
+    "old_device_stays",
     "this is a new device, but the old one is not shut out: if it was stolen, the thief stays in each group "
-    "until an admin removes you as a person, and you then need a new invitation"
+    "until an admin removes you as a person, and you then need a new invitation",
 )
-OWNED = (
+OWNED = Note(
+    "owned_groups",
     "catch up with a member before you remove the old device, or you undo what it has done since the backup; "
-    "an owner cannot be removed, so after a theft replace these groups with new ones"
+    "an owner cannot be removed, so after a theft replace these groups with new ones",
 )
-KEYLESS = "the backup lacks a person's key for these groups, so join with a recovery key, link or invitation"
-OUTSIDE_ACCOUNT = "this device is not in the account yet: enter the recovery secret, then remove the old one"
-SHARED_KEY = "nobody can be removed from these private topics, so after a theft replace them with new ones"
+KEYLESS = Note(
+    "backup_lacks_person_keys",
+    "the backup lacks a person's key for these groups, so join with a recovery key, link or invitation",
+)
+OUTSIDE_ACCOUNT = Note(
+    "restored_outside_account",
+    "this device is not in the account yet: enter the recovery secret, then remove the old one",
+)
+SHARED_KEY = Note(
+    "topic_keys_shared",
+    "nobody can be removed from these private topics, so after a theft replace them with new ones",
+)
 
 
-def settle_device(folder: Path, *, is_new: bool, storage_key: bytes | None = None) -> list[str]:
+def settle_device(folder: Path, *, is_new: bool, storage_key: bytes | None = None) -> list[Note]:
     """Finish an unpacked backup, and return warnings. Raises HostIdentity, IdentityCorrupt, StorageError."""
     profile = Profile(folder, -1, storage_key=storage_key)  # The restore holds the lock of the folder above.
     if not is_new:
@@ -47,19 +59,19 @@ def settle_device(folder: Path, *, is_new: bool, storage_key: bytes | None = Non
         )
     former = [identity.from_profile(profile)[0], *identity.former_keys(profile)]
     device = SecretKey(os.urandom(identity.SEED_BYTES))
-    names: dict[str, list[str]] = {}
+    names: dict[Note, dict[str, str | None]] = {}
     homes, topics = split_homes(Memory(profile).topics())
     for topic in topics:
         if keys := topic.keys:
             warning = _move(profile, keys, former, device) if isinstance(keys, GroupKeys) else SHARED_KEY
             if warning:
-                names.setdefault(warning, []).append(repr(topic.name or topic.topic_id))
+                names.setdefault(warning, {})[topic.topic_id] = topic.name
     identity.replace(profile, device, former)
-    of_topics = (f"{warning}: {', '.join(some)}" for warning, some in names.items())
+    of_topics = (warning.about(some) for warning, some in names.items())
     return [THIEF_STAYS, *of_topics, *[OUTSIDE_ACCOUNT] * len(homes)]
 
 
-def _move(profile: Profile, keys: GroupKeys, former: list[SecretKey], device: SecretKey) -> str | None:
+def _move(profile: Profile, keys: GroupKeys, former: list[SecretKey], device: SecretKey) -> Note | None:
     """Have an owner's old device admit the new one, as there may be nobody else. Return a warning."""
     group, file = Group(keys, former[0], SystemRandom(), wall_ms), LogFile(profile, log_name(keys.topic_id))
     group.keyring.former = former[1:]

@@ -32,9 +32,19 @@ from kukuri_sidecar.node.storage.profile import (
 )
 from kukuri_sidecar.node.storage.sealing import CHECK_FILE, covers, fitting_key, seal
 from kukuri_sidecar.node.storage.sealing_pass import seal_profile
+from kukuri_sidecar.notes import Note
 
-WAS_DAMAGED = "the profile was damaged when this backup was made: look for one with `.kept-` in its name"
-SKIPPED = "files of stored folders that are left out, as this system refuses their names: {}, such as {!r}"
+WAS_DAMAGED = Note(
+    "backup_of_damaged_profile",
+    "the profile was damaged when this backup was made: look for one with `.kept-` in its name",
+)
+SKIPPED = Note(
+    "files_skipped",
+    "files of stored folders that are left out, as this system refuses their names: {}, such as {!r}",
+    "count",
+    "name",
+)
+UNSEALED = Note("file_unsealed", "{}")
 _REFUSED_NAME = (errno.EINVAL, errno.EILSEQ, errno.ENAMETOOLONG)
 _IGNORED = {LOCK_FILE, MARK_FILE, RESTORING, ".DS_Store", "desktop.ini", "Thumbs.db", "lost+found"}
 
@@ -47,7 +57,7 @@ def restore(
     *,
     new_device: bool = False,
     storage_key: bytes | None = None,
-) -> list[str]:
+) -> list[Note]:
     """Return warnings. After a failure, the folder is as it was."""
     with typed_errors("restore"), ExitStack() as undo:
         path, folder = deep(path), deep(folder)
@@ -81,7 +91,7 @@ def restore(
             rename_durably(staging / name, folder / name)
         if storage_key:
             undo.callback(_remove, folder / CHECK_FILE)
-            warnings += seal_profile(profile, storage_key)
+            warnings += [UNSEALED.of(shown=[one]) for one in seal_profile(profile, storage_key)]
         staging.rmdir()
         undo.pop_all()
         profile.close()
@@ -99,7 +109,7 @@ def _reported(file: BinaryIO, password: str | None, size: int, report: Report) -
         yield chunk
 
 
-def _unpack(chunks: Iterator[bytes], folder: Path, key: bytes | None) -> list[str]:
+def _unpack(chunks: Iterator[bytes], folder: Path, key: bytes | None) -> list[Note]:
     (summary, members), skipped, example = unpacked(chunks), 0, ""
     for member in members:
         if not (fits_system(member.name) and _create(_sealed(member, key), folder)):
@@ -109,7 +119,7 @@ def _unpack(chunks: Iterator[bytes], folder: Path, key: bytes | None) -> list[st
     if summary:
         judge_index_again(summary, folder / INDEX_NAME)
     warnings = [WAS_DAMAGED] if summary and summary.damaged else []
-    return warnings + [SKIPPED.format(skipped, example)] * bool(skipped)
+    return warnings + [SKIPPED.of(skipped, example)] * bool(skipped)
 
 
 def _sealed(member: Member, key: bytes | None) -> Member:

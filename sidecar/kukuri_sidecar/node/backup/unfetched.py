@@ -9,18 +9,21 @@ from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.room_files.scanner import Scanner
 from kukuri_sidecar.node.shared_state.service import SharedStates
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.wire.ids import BlobHash
 
-UNFETCHED = (
+UNFETCHED = Note(
+    "backup_lacks_unfetched",
     "files that the backup lacks, as messages or values name them but this device has not fetched them: {}. "
-    "Fetch those that you need, and back up again"
+    "Fetch those that you need, and back up again",
+    "count",
 )
 MAX_COUNTED = 10_000  # Members can name any number of files.
 
 
 async def unfetched_warnings(
     history: History, states: SharedStates, groups: Groups, blobs: Blobs
-) -> list[str]:
+) -> list[Note]:
     """Read the joined and paused topics in steps. This takes their keys, and so a running node."""
     lacking = set[bytes]()
     for topic_id, copy in (history.open | states.open).items():
@@ -32,6 +35,6 @@ async def unfetched_warnings(
                 store = await blobs.transfers.loaded()
                 lacking.update(name for name in names if not store.has(BlobHash(name[:-1])))
             if len(lacking) > MAX_COUNTED:
-                return [UNFETCHED.format(f"over {MAX_COUNTED}")]
+                return [UNFETCHED.of(len(lacking), shown=[f"over {MAX_COUNTED}"])]
             await anyio.lowlevel.checkpoint()
-    return [UNFETCHED.format(len(lacking))] if lacking else []
+    return [UNFETCHED.of(len(lacking))] if lacking else []

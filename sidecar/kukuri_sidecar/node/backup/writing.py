@@ -42,14 +42,29 @@ from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.storage.profile import write_private
 from kukuri_sidecar.node.storage.sealed_table import converted, opened_key
 from kukuri_sidecar.node.storage.sealing import fitting_key, unseal
+from kukuri_sidecar.notes import Note
 
-UNENCRYPTED = "the backup holds private keys and is not encrypted: give a password, or keep the file secret"
-IS_SEALED = "the profile is sealed, so its backup needs a password"
-HAS_DAMAGE = (
-    "the profile is damaged, and so is this backup: keep your earlier ones. Damaged files: {}, such as {!r}"
+UNENCRYPTED = Note(
+    "backup_unencrypted",
+    "the backup holds private keys and is not encrypted: give a password, or keep the file secret",
 )
-UNREADABLE = "files that the backup lacks, as they cannot be read: {}, such as {}. Keep your earlier backups"
-OUTSIDE = "files that the backup lacks, as they are served from their own paths: {}. Back those up too"
+IS_SEALED = "the profile is sealed, so its backup needs a password"
+HAS_DAMAGE = Note(
+    "profile_damaged",
+    "the profile is damaged, and so is this backup: keep your earlier ones. Damaged files: {}, such as {!r}",
+    "count",
+    "name",
+)
+UNREADABLE = Note(
+    "backup_lacks_unreadable",
+    "files that the backup lacks, as they cannot be read: {}, such as {}. Keep your earlier backups",
+    "count",
+)
+OUTSIDE = Note(
+    "backup_lacks_outside",
+    "files that the backup lacks, as they are served from their own paths: {}. Back those up too",
+    "count",
+)
 NAMED_FILES = 10  # A warning names so many of them.
 
 
@@ -57,7 +72,7 @@ class Written(NamedTuple):
     """The size of a backup, and what its owner should know."""
 
     size: int
-    warnings: list[str]
+    warnings: list[Note]
     is_damaged: bool
     kept_as: str | None
 
@@ -101,12 +116,12 @@ def back_up(
         _check_target(path, overwrite)
         report(reading.done, reading.done)
         succession.install(unfinished)
-        warnings = [HAS_DAMAGE.format(len(findings.damaged), name) for name in findings.damaged[:1]]
+        warnings = [HAS_DAMAGE.of(len(findings.damaged), name) for name in findings.damaged[:1]]
         if lacking := [f"{name!r} ({reason})" for name, reason in sorted(findings.unreadable.items())]:
-            warnings.append(UNREADABLE.format(len(lacking), ", ".join(lacking[:NAMED_FILES])))
+            warnings.append(UNREADABLE.of(len(lacking), shown=[len(lacking), lacking[:NAMED_FILES]]))
         warnings += succession.warnings + [UNENCRYPTED] * (not password)
         warnings += [NO_IDENTITY] * (not os.path.lexists(folder / IDENTITY_FILE))
-        warnings += [OUTSIDE.format(findings.outside)] * bool(findings.outside)
+        warnings += [OUTSIDE.of(findings.outside)] * bool(findings.outside)
         return Written(path.stat().st_size, warnings, bool(summary.damaged), succession.kept_as)
 
 

@@ -22,6 +22,7 @@ from kukuri_sidecar.node.storage.profile import backup_names
 from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic
 from kukuri_sidecar.node.topics.topics import Joined, Topics
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.wire.group_keys import ADMIN_BYTES, MAX_DEVICES, MEMBER_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
@@ -34,9 +35,10 @@ GROUPS_SHOW = (
     "a group's members and keepers see its devices, persons, roles and invitations; a newcomer reads all "
     "earlier messages; a removed member keeps what it had, and can still find the addresses of the others"
 )
-SHARES_KEY = (
+SHARES_KEY = Note(
+    "restored_key_shared",
     "this device was removed, and was restored with the key of its original, so a new invitation lets that "
-    "computer in too: if it was stolen, have yourself removed, and restore the backup as a new device"
+    "computer in too: if it was stolen, have yourself removed, and restore the backup as a new device",
 )
 
 
@@ -126,7 +128,7 @@ class Groups(Service):
         membership = self.open.get(topic_id)
         return membership.group.standing if membership else None
 
-    def join_warning(self, topic_id: TopicId, offer: TopicKeys | None) -> str | None:
+    def join_warning(self, topic_id: TopicId, offer: TopicKeys | None) -> Note | None:
         """Warn of a link that does nothing, and warn a restored device that was removed until it is back."""
         membership = self.open.get(topic_id)
         if membership and membership.group.is_in and isinstance(offer, GroupKeys):

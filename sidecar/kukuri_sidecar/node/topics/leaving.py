@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import anyio
 
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 
 if TYPE_CHECKING:
@@ -18,10 +19,14 @@ WRITING_S = 15.0  # Last writes may take this much of it, so that there is time 
 STALLED_S = 5.0  # The wait ends if no neighbour takes anything for this long.
 CONNECT_S = 5.0  # A topic may take this long after a join to get its first neighbour.
 POLL_S = 0.005
-LAST_ADMIN = (
-    "this is the last device of an admin, so without it nobody in the group can invite or remove people"
+LAST_ADMIN = Note(
+    "last_admin",
+    "this is the last device of an admin, so without it nobody in the group can invite or remove people",
 )
-UNCONFIRMED = "no member has confirmed receiving everything that this device wrote, so some may be lost"
+UNCONFIRMED = Note(
+    "writes_unconfirmed",
+    "no member has confirmed receiving everything that this device wrote, so some may be lost",
+)
 
 
 async def hand_over(topic: Topic, exchange: HistoryExchange, wake: Callable[[], None]) -> bool:

@@ -30,14 +30,15 @@ from kukuri_sidecar.errors import (
     UnknownTopic,
 )
 from kukuri_sidecar.events import AccountStanding, Unlocked
+from kukuri_sidecar.notes import Note, Notes, NoteText, noted
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import invalid, read_endpoint_id, read_peer, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
 _ERRORS = (ModeMismatch, NotPermitted, *OUTSIDE_GROUP, StorageError)
+_UNSAVED = Note("account_not_remembered", "the account is not remembered, as this node has no profile")
 
 SecretText = Annotated[str, Meta(max_length=MAX_PEER_TEXT_CHARS)]
-Note = Annotated[str | None, Meta(description="An obstacle or a warning, in English.")]
 DeviceName = Annotated[str, Meta(max_length=64)] | None
 PrivateMessages = Annotated[
     bool, Meta(description="true: this device hands its earlier private conversations to the other devices.")
@@ -55,7 +56,8 @@ class AccountCreateResult(Result):
     """Result of `account.create`."""
 
     recovery: Annotated[str, Meta(description="The recovery secret. No device stores it: the user must.")]
-    note: Note
+    note: NoteText
+    notes: Notes
 
 
 class AccountUnlockParams(Params):
@@ -132,6 +134,7 @@ class AccountFetchResult(Result):
     ]
     incomplete: Annotated[list[TopicIdHex], Meta(description="Groups of which something may be missing.")]
     note: Annotated[str | None, Meta(description="Why something is missing, in English; null: nothing is.")]
+    notes: Notes
     unreadable: Annotated[
         list[AccountUnreadableFile],
         Meta(description="What keeps a group `incomplete` that lacks nothing else. The user may give it up."),
@@ -161,6 +164,7 @@ class AccountRemoveResult(Result):
     ]
     unknown: Annotated[list[EndpointIdHex], Meta(description="The person's devices outside the account.")]
     note: Annotated[str | None, Meta(description="The warnings of `group.remove`, from the first call only.")]
+    notes: Notes
 
 
 class AccountAddParams(Params):
@@ -183,6 +187,7 @@ class AccountLeaveResult(Result):
         str | None,
         Meta(description="Names the groups whose person's key is not stored here, and the links that end."),
     ]
+    notes: Notes
 
 
 class AccountDevice(Result):
@@ -212,7 +217,8 @@ class AccountRoom(Result):
             "`account.add` enters it. `local`: it stays on this device until `account.add` shares it."
         ),
     ]
-    note: Note
+    note: NoteText
+    notes: Notes
 
 
 class AccountResult(Result):
@@ -227,7 +233,8 @@ class AccountResult(Result):
         TopicIdHex | None,
         Meta(description="The `topic_id` of the person's settings, for `state.*` only; null: not in yet."),
     ]
-    note: Note
+    note: NoteText
+    notes: Notes
 
 
 @rpc("account.create", errors=(ModeMismatch, StorageError))
@@ -238,8 +245,7 @@ async def account_create(call: Call, params: AccountCreateParams) -> AccountCrea
     """
     node = call.server.node
     recovery = await node.accounts.create(private_messages=params.private_messages, name=params.name or "")
-    note = None if node.autosave else "the account is not remembered, as this node has no profile"
-    return AccountCreateResult(recovery, note)
+    return AccountCreateResult(recovery, *noted([None if node.autosave else _UNSAVED]))
 
 
 @rpc("account.get")
@@ -298,7 +304,7 @@ async def account_fetch(call: Call, params: AccountFetchParams) -> AccountFetchR
         AccountUnreadableFile(topic_id, ticket, name, AccountRestOfFolder(*rest) if rest else None)
         for topic_id, ticket, name, rest in outcome.unreadable
     ]
-    return AccountFetchResult(fetched, incomplete, outcome.note, unreadable)
+    return AccountFetchResult(fetched, incomplete, *noted(outcome.notes), unreadable)
 
 
 @rpc("account.remove", errors=(*_ERRORS, UnknownMember), waits=True)
@@ -308,11 +314,11 @@ async def account_remove(call: Call, params: AccountRemoveParams) -> AccountRemo
     The call waits a few seconds at most for others to hear of it. Repeat it to see what is still `pending`.
     """
     account, device = call.server.node.accounts.require(), read_endpoint_id(params.endpoint_id)
-    removal, note = account.rehearse_removal(device) if params.dry_run else await account.remove(device)
+    removal, notes = account.rehearse_removal(device) if params.dry_run else await account.remove(device)
     partial = await account.completeness.incomplete(device, dry_run=params.dry_run)
     lists = removal.exposed, partial, removal.pending, removal.unknown
     exposed, incomplete, pending, unknown = ([one.hex() for one in ids] for ids in lists)
-    return AccountRemoveResult(exposed, incomplete, pending, unknown, note)
+    return AccountRemoveResult(exposed, incomplete, pending, unknown, *noted(notes))
 
 
 @rpc("account.add", errors=(*_ERRORS, UnknownTopic, UnknownMember))
@@ -333,11 +339,11 @@ async def account_leave(call: Call, params: AccountLeaveParams) -> AccountLeaveR
     """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys."""
     accounts = call.server.node.accounts
     return AccountLeaveResult(
-        accounts.require().rehearse_leave() if params.dry_run else await accounts.leave()
+        *noted(accounts.require().rehearse_leave() if params.dry_run else await accounts.leave())
     )
 
 
 def _shown(call: Call) -> AccountResult:
     if account := call.server.node.accounts.current:
         return convert(account.describe(), AccountResult)
-    return AccountResult(None, False, [], [], [], None, None)
+    return AccountResult(None, False, [], [], [], None, None, [])

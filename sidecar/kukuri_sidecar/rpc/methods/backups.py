@@ -23,6 +23,7 @@ from kukuri_sidecar.errors import (
     StorageError,
     WrongPassword,
 )
+from kukuri_sidecar.notes import Note, Notes, listed
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import invalid, read_path
 from kukuri_sidecar.rpc.registry import rpc
@@ -33,8 +34,9 @@ if TYPE_CHECKING:
 
 PROGRESS_S = 0.2
 _ERRORS = (FileError, FileExists, DiskFull, StorageError)
-_UNSAVED = (
-    "the backup lacks the latest changes, as the profile cannot be written: see `storage` in `health.get`"
+_UNSAVED = Note(
+    "backup_lacks_latest",
+    "the backup lacks the latest changes, as the profile cannot be written: see `storage` in `health.get`",
 )
 
 _T = TypeVar("_T")
@@ -47,7 +49,7 @@ _Password = Annotated[
         "not encrypted."
     ),
 ]
-_Warnings = Annotated[list[str], Meta(description="Sentences to show to the user.")]
+_Warnings = Annotated[list[str], Meta(description="The messages of `notes`.")]
 
 
 class ProfileBackupParams(Params):
@@ -66,6 +68,7 @@ class ProfileBackupResult(Result):
 
     size: Annotated[int, Meta(description="Size of the backup in bytes.")]
     warnings: _Warnings
+    notes: Notes
     damaged: Annotated[
         bool,
         Meta(
@@ -103,6 +106,7 @@ class ProfileRestoreResult(Result):
     """Result of `profile.restore`."""
 
     warnings: _Warnings
+    notes: Notes
 
 
 @rpc("profile.backup", errors=(*_ERRORS, ModeMismatch), waits=True)
@@ -140,7 +144,9 @@ async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBack
 
         with suppress(*_ERRORS):  # The backup itself reports a store that cannot be read.
             unsaved += await unfetched_warnings(node.history, node.shared_states, node.groups, node.blobs)
-    return ProfileBackupResult(written.size, written.warnings + unsaved, written.is_damaged, written.kept_as)
+    notes = listed(written.warnings + unsaved)
+    warnings = [one.message for one in notes]
+    return ProfileBackupResult(written.size, warnings, notes, written.is_damaged, written.kept_as)
 
 
 @rpc(
@@ -169,7 +175,7 @@ async def profile_restore(call: Call, params: ProfileRestoreParams) -> ProfileRe
         raise invalid("data_dir", "give `data_dir` or `app`")
     folder = params.data_dir and read_path(params.data_dir.rstrip("/\\") or "/", "data_dir")
 
-    def work(report: Report) -> list[str]:
+    def work(report: Report) -> list[Note]:
         from kukuri_sidecar.node.backup.restoring import restore
         from kukuri_sidecar.node.storage.location import default_folder
 
@@ -182,7 +188,8 @@ async def profile_restore(call: Call, params: ProfileRestoreParams) -> ProfileRe
             storage_key=bytes.fromhex(params.storage_key_hex) if params.storage_key_hex else None,
         )
 
-    return ProfileRestoreResult(await _in_thread(call, work))
+    notes = listed(await _in_thread(call, work))
+    return ProfileRestoreResult([one.message for one in notes], notes)
 
 
 async def _in_thread(call: Call, work: Callable[[Report], _T]) -> _T:

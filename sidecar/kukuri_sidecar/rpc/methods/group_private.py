@@ -12,6 +12,7 @@ from kukuri_sidecar.errors import (
     OUTSIDE_GROUP,
     MessageTooLarge,
     ModeMismatch,
+    NotPermitted,
     RateLimited,
     StorageError,
     UnknownMember,
@@ -52,6 +53,7 @@ class GroupSendPrivateResult(TopicPublishResult, kw_only=True):
         MessageTooLarge,
         RateLimited,
         StorageError,
+        NotPermitted,
         *OUTSIDE_GROUP,
     ),
 )

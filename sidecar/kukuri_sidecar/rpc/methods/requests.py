@@ -16,6 +16,7 @@ from kukuri_sidecar.errors import (
     ModeMismatch,
     NoHandler,
     NotDelivered,
+    NotPermitted,
     PeerBlocked,
     RequestTimeout,
     StorageError,
@@ -39,6 +40,7 @@ Timeout = Annotated[
     int, Meta(ge=1, le=MAX_TIMEOUT_MS, description="Time limit in milliseconds, including the dial.")
 ]
 _REFUSALS = (
+    NotPermitted,
     *OUTSIDE_GROUP,
     StorageError,
     UnknownTopic,

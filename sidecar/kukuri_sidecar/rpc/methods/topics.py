@@ -28,10 +28,12 @@ from kukuri_sidecar.errors import (
     MessageTooLarge,
     ModeMismatch,
     NoNeighbors,
+    NotPermitted,
     RateLimited,
     StorageError,
     UnknownTopic,
 )
+from kukuri_sidecar.notes import NotesIfAny, noted
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import (
     MS_PER_S,
@@ -90,6 +92,7 @@ class TopicLeaveResult(Result):
             "invitations or this person's key."
         ),
     ] = UNSET
+    notes: NotesIfAny = UNSET
 
 
 class TopicPublishParams(Params):
@@ -213,10 +216,10 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
             await call.server.node.topics.leave(topic_id)
         return TopicLeaveResult(state="left")
     left = await call.server.node.topics.leave(topic_id, forget=params.forget)
-    note = _leave_note(departure, is_handed_over=left.is_handed_over)
+    note, notes = _leave_notes(departure, is_handed_over=left.is_handed_over)
     if params.remove_blobs:
         await call.server.node.blobs.transfers.remove_topic(topic_id)
-    return TopicLeaveResult(state=literal(left.state), note=note)
+    return TopicLeaveResult(state=literal(left.state), note=note, notes=notes)
 
 
 async def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParams) -> TopicLeaveResult:
@@ -237,14 +240,16 @@ async def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParam
         from kukuri_sidecar.node.groups.warnings import Leave
 
         departure = Leave.rehearsed(membership)
-    return replace(result, note=_leave_note(departure, is_handed_over=is_handed_over))
+    note, notes = _leave_notes(departure, is_handed_over=is_handed_over)
+    return replace(result, note=note, notes=notes)
 
 
-def _leave_note(departure: Leave | None, *, is_handed_over: bool) -> str | UnsetType:
+def _leave_notes(departure: Leave | None, *, is_handed_over: bool) -> tuple[str | UnsetType, NotesIfAny]:
     from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 
-    notes = list(departure.warnings(is_handed_over=is_handed_over)) if departure else []
-    return "; ".join(notes if is_handed_over else [*notes, UNCONFIRMED]) or UNSET
+    warnings = departure.warnings(is_handed_over=is_handed_over) if departure else ()
+    note, notes = noted([*warnings, None if is_handed_over else UNCONFIRMED])
+    return note or UNSET, notes or UNSET
 
 
 @rpc(
@@ -257,6 +262,7 @@ def _leave_note(departure: Leave | None, *, is_handed_over: bool) -> str | Unset
         RateLimited,
         ModeMismatch,
         StorageError,
+        NotPermitted,
         *OUTSIDE_GROUP,
     ),
 )

@@ -43,7 +43,7 @@ DETAILS: dict[str, dict[str, Json]] = {
     "member_absent": {"reason": _TEXT},
     "handler_failed": {"reason": _TEXT},
     "in_doubt": {"reason": _TEXT},
-    "not_permitted": {"needs": _TEXT},
+    "not_permitted": {"needs": _TEXT, "ruling?": {"type": "string", "enum": ["read_only", "admins_only"]}},
     "not_owner": {"prefix": _TEXT},
     "limit_reached": {"limit": _TEXT, "max": _NUMBER, "retry_at_ms?": _NUMBER_OR_NULL, "providers?": _KINDS},
     "rate_limited": {"retry_after_ms": _NUMBER},

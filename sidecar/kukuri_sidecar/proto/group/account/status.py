@@ -5,35 +5,87 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Literal, NamedTuple
 
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.proto.group.account import removing
 from kukuri_sidecar.proto.group.account.home import DeviceStanding
 from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
-from kukuri_sidecar.proto.group.group import PERSON_LEFT
+from kukuri_sidecar.proto.group.group import PERSON_LEFT, Group
 from kukuri_sidecar.wire.account import MAX_KEYS
 
-RECOVERING = "no keeper or other device of the account has been reached yet: without one, restore a backup"
-KEYS_KEPT = (
-    "no keeper or other device of the account has been reached yet: if none is left, call account.leave "
-    "while unlocked, which stores the keys of this device's groups, and create a new account"
+RECOVERING = Note(
+    "account_unreached",
+    "no keeper or other device of the account has been reached yet: without one, restore a backup",
 )
-OUTSIDE = "this device is not in the account yet: keep the linking device online and unlocked, or unlock here"
-REMOVED = "this device was removed from the account: it can return only as a new device"
-UNREADABLE = "part of the account cannot be read yet: unlock it, or bring another of its devices online"
-UNFINISHED = "the removal of a device is not finished: unlock the account"
-UNHEARD = "no member has heard that a device was removed: stay online, and resume the group if it is paused"
-HELD = "this device is held, and gets no links: unlock the account, and release the device"
-SPLIT = "the account's devices are different persons here: leave the group on one, and add it there again"
-STRANGER = "a removed device is still here as another person: ask an admin to remove it"
-SHUT_OUT = "the group has removed this device: it needs a link or an invitation that is made by hand"
-INVITED_AGAIN = "the group has removed this device, but invited you again: unlock, and call account.add"
-NO_LINK = "no usable link has come: bring a device with the group's key online, or unlock the account"
-NO_KEY = "the account lacks this group's key: bring a device that has it online, or ask for a new invitation"
-KEY_REFUSED = "the person has left this group or was removed from it: ask for a new invitation"
-NO_MEMBER = "no member has let this device in yet: one must be online, and if one is, unlock the account"
-NOBODY = "no member has let this device in yet: one must be online, and a group without any needs a backup"
-UNREACHED = "a removed device may still be in this group: unlock the account and enter the group to remove it"
-BORROWED = "the person's key stays on this device until it has caught up with a member"
-UNCOPIED = f"the group's key is not kept here, as its device has shared more than {MAX_KEYS} keys"
+KEYS_KEPT = Note(
+    "account_unreached_keys_kept",
+    "no keeper or other device of the account has been reached yet: if none is left, call account.leave "
+    "while unlocked, which stores the keys of this device's groups, and create a new account",
+)
+OUTSIDE = Note(
+    "not_in_account",
+    "this device is not in the account yet: keep the linking device online and unlocked, or unlock here",
+)
+REMOVED = Note(
+    "removed_from_account", "this device was removed from the account: it can return only as a new device"
+)
+UNREADABLE = Note(
+    "account_unreadable",
+    "part of the account cannot be read yet: unlock it, or bring another of its devices online",
+)
+UNFINISHED = Note("removal_unfinished", "the removal of a device is not finished: unlock the account")
+UNHEARD = Note(
+    "device_removal_unheard",
+    "no member has heard that a device was removed: stay online, and resume the group if it is paused",
+)
+HELD = Note(
+    "device_held", "this device is held, and gets no links: unlock the account, and release the device"
+)
+SPLIT = Note(
+    "persons_differ",
+    "the account's devices are different persons here: leave the group on one, and add it there again",
+)
+STRANGER = Note(
+    "removed_device_stays", "a removed device is still here as another person: ask an admin to remove it"
+)
+SHUT_OUT = Note(
+    "removed_from_group",
+    "the group has removed this device: it needs a link or an invitation that is made by hand",
+)
+INVITED_AGAIN = Note(
+    "invited_again", "the group has removed this device, but invited you again: unlock, and call account.add"
+)
+NO_LINK = Note(
+    "awaits_link",
+    "no usable link has come: bring a device with the group's key online, or unlock the account",
+)
+NO_KEY = Note(
+    "account_lacks_key",
+    "the account lacks this group's key: bring a device that has it online, or ask for a new invitation",
+)
+KEY_REFUSED = Note(
+    "person_key_refused", "the person has left this group or was removed from it: ask for a new invitation"
+)
+NO_MEMBER = Note(
+    "awaits_member_or_unlock",
+    "no member has let this device in yet: one must be online, and if one is, unlock the account",
+)
+NOBODY = Note(
+    "awaits_member",
+    "no member has let this device in yet: one must be online, and a group without any needs a backup",
+)
+UNREACHED = Note(
+    "removal_unreached",
+    "a removed device may still be in this group: unlock the account and enter the group to remove it",
+)
+BORROWED = Note(
+    "person_key_borrowed", "the person's key stays on this device until it has caught up with a member"
+)
+UNCOPIED = Note(
+    "too_many_keys", f"the group's key is not kept here, as its device has shared more than {MAX_KEYS} keys"
+)
+HAS_LEFT = Note("person_left", PERSON_LEFT)
+REFUSED = Note("not_let_in", "{}", "standing")
+UNJOINED = Note("join_failed", "{}")
 
 RoomStatus = Literal["in", "waiting", "offered", "local"]
 
@@ -47,7 +99,7 @@ class Room(NamedTuple):
     left_by: list[bytes]
     recoverable: bool
     status: RoomStatus
-    note: str | None
+    note: Note | None
 
 
 class Status(NamedTuple):
@@ -56,7 +108,7 @@ class Status(NamedTuple):
     standing: DeviceStanding | Literal["waiting"]
     devices: dict[bytes, DeviceStanding]
     rooms: list[Room]
-    note: str | None
+    note: Note | None
 
 
 def status(survey: Survey, obstacles: Mapping[bytes, str]) -> Status:
@@ -68,12 +120,12 @@ def status(survey: Survey, obstacles: Mapping[bytes, str]) -> Status:
     return Status(standing or "waiting", survey.devices, rooms, _account_note(survey))
 
 
-def _account_note(survey: Survey) -> str | None:
+def _account_note(survey: Survey) -> Note | None:
     home, ledger = survey.home, survey.ledger
     if survey.own_id in ledger.removed:
         return REMOVED
     if not survey.is_member:
-        return str(home.standing_error()) if home.refusal else OUTSIDE
+        return _refused(home) if home.refusal else OUTSIDE
     if ledger.is_recovering:
         keyless = (room for room, one in survey.groups.items() if not one.stored_key)
         return KEYS_KEPT if any(map(survey.keys.get, keyless)) else RECOVERING
@@ -101,13 +153,17 @@ def _room(survey: Survey, room: bytes, obstacle: str | None) -> Room:
         state = "offered"
     elif survey.is_wanted(room) or (group and group.standing == "waiting" and survey.own_id not in left_by):
         state = "waiting"
-    note = _room_note(survey, room) or (
-        (obstacle or _wait_note(survey, room)) if state == "waiting" else None
-    )
+    note = _room_note(survey, room)
+    if not note and state == "waiting":
+        note = UNJOINED.of(shown=[obstacle]) if obstacle else _wait_note(survey, room)
     return Room(room, name, person or None, left_by, is_recoverable, state, note)
 
 
-def _room_note(survey: Survey, room: bytes) -> str | None:
+def _refused(group: Group) -> Note:
+    return REFUSED.of(group.standing, shown=[group.standing_error()])
+
+
+def _room_note(survey: Survey, room: bytes) -> Note | None:
     if group := survey.groups.get(room):
         if has_removed(group, survey.own_id) and not group.lent_request:
             return INVITED_AGAIN if survey.is_member and survey.later_keys(room) else SHUT_OUT
@@ -119,7 +175,7 @@ def _room_note(survey: Survey, room: bytes) -> str | None:
         if group.own and any(one and one.kind == "device" for one in grants):
             return STRANGER
         if group.has_person_left and group.standing != "waiting":
-            return PERSON_LEFT
+            return HAS_LEFT
         if removing.is_unheard(survey, room, group):
             return UNHEARD
         if group.own and room in survey.ledger.borrowed:
@@ -132,12 +188,12 @@ def _room_note(survey: Survey, room: bytes) -> str | None:
     return UNCOPIED if room in survey.uncopied else None
 
 
-def _wait_note(survey: Survey, room: bytes) -> str:
+def _wait_note(survey: Survey, room: bytes) -> Note:
     group = survey.groups.get(room)
     if group and group.standing == "waiting":
         return NOBODY if survey.paper else NO_MEMBER
     if group and group.standing in ("full", "in_doubt"):
-        return str(group.standing_error())
+        return _refused(group)
     if group and group.standing == "withdrawn" and (group.lent_request or group.keys.restores):
         return KEY_REFUSED
     if survey.devices.get(survey.own_id) == "held":
