@@ -70,6 +70,7 @@ CONTRACT = {
     "not_permitted": 1335,
     "unknown_member": 1336,
     "in_doubt": 1337,
+    "join_declined": 1338,
     "limit_reached": 1400,
     "rate_limited": 1401,
     "unknown_blob": 1500,
