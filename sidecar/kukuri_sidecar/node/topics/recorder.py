@@ -41,6 +41,9 @@ class Recorder(Protocol):
     def can_store(self, size: int) -> bool:
         """Return whether an envelope of ``size`` bytes can be stored."""
 
+    def is_reaction(self, payload: bytes) -> bool:
+        """Return whether readers take a payload for a reaction to a message."""
+
     def record(self, content: bytes, envelope: Envelope) -> bool:
         """Store a verified message that was just received; ``envelope`` is ``content``, parsed.
 
