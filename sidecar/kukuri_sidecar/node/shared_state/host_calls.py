@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import anyio
 
-from kukuri_sidecar.errors import MessageTooLarge, NotOwner, SidecarError
+from kukuri_sidecar.errors import MessageTooLarge, NotOwner, NotPermitted, SidecarError
 from kukuri_sidecar.node.shared_state.merge import Opened
 from kukuri_sidecar.node.shared_state.store import ENTRY_BYTES, StateStore
 from kukuri_sidecar.node.topics.topic import Topic
@@ -70,8 +70,21 @@ class HostCall:
         return self._outcome
 
 
+def refusal(topic: Topic, changes: Changes) -> NotPermitted | None:
+    """Return why a group's ruling forbids a write. The sidecar's own keys, as for read marks, are free."""
+    if topic.access.is_restricted and (keys := [key for key in changes if not fault_of(key)]):
+        is_personal = all(key.startswith(b"~") for key in keys)
+        try:
+            topic.access.require_allowed("personal_key" if is_personal else "shared_key")
+        except NotPermitted as error:
+            return error.to_keep()
+    return None
+
+
 def check(topic: Topic, owner: bytes, changes: Changes) -> None:
-    """Raise NotOwner or MessageTooLarge unless ``owner`` may make this write."""
+    """Raise NotPermitted, NotOwner or MessageTooLarge unless ``owner`` may make this write."""
+    if error := refusal(topic, changes):
+        raise error
     if not all(may_write(owner, key) for key in changes):
         prefix = own_prefix(owner).decode()
         raise NotOwner(

@@ -239,18 +239,25 @@ class Replica(LocalCopy):
             done(None)
 
     def _run_reads(self) -> None:
-        while self._calls and (read := (call := self._calls[0]).read):
-            call.read = None
+        """Also refuse the writes that a ruling has overtaken while they waited."""
+        while self._calls and not self._is_due(call := self._calls[0]):
+            read, call.read = call.read, None
             try:
-                read()
+                if read:
+                    read()
             except SidecarError as error:
                 self._end(error.to_keep())
             else:
-                if not call.changes:
+                if refusal := host_calls.refusal(self.topic, call.changes):
+                    self._end(refusal)
+                elif not call.changes:
                     self._end(Written(self.store.version, 0, None))
 
+    def _is_due(self, call: HostCall) -> bool:
+        return call.read is None and not host_calls.refusal(self.topic, call.changes)
+
     def _seal_writes(self) -> list[Opened]:
-        calls = list(takewhile(lambda call: call.read is None, islice(self._calls, GROUP_WRITES)))
+        calls = list(takewhile(self._is_due, islice(self._calls, GROUP_WRITES)))
         if not calls:
             return []
         if self.topic.access.awaits_disk():
