@@ -26,6 +26,7 @@ async def unfetched_warnings(
     for topic_id, copy in (history.open | states.open).items():
         scanner = Scanner(copy.topic, groups)
         scanner.reads_received = True  # The count stays on this device.
+        scanner.reads_hidden = False  # The user could not fetch these.
         scanner.attach(history.open.get(topic_id), states.open.get(topic_id))
         while scanner.is_behind and not scanner.is_at_end and copy.topic.access.name != "keeper":
             if names := [name for found in scanner.read() for name in found.tickets]:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from kukuri_sidecar.errors import RateLimited, SidecarError
+from kukuri_sidecar.node.history.ledger import AGAIN
 from kukuri_sidecar.node.history.steps import PAUSE_S, Background, Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.node.topics.topics import Topics
@@ -58,9 +59,11 @@ class Handover:
             yield SYNC_POLL_S
         after, last, person = 0, store.last, device.person.key
         secrets = {one + EARLIER_PERSON: person for one in self._access.own_persons if one != person}
-        while (rows := store.arrived(after, last, STEP_ROWS)) or not history.is_whole:
+        while (rows := store.arrived(after, store.last, STEP_ROWS)) or not history.is_whole:
             for row in rows:
                 after, envelope = row.arrival, parse_envelope(row.content)
+                if after > last and not row.flags & AGAIN:  # Hiding may move a row while we read.
+                    continue
                 opened = envelope and row.kind == Kind.MESSAGE and self._access.open_with_secret(envelope)
                 # A friend chooses his message's number and secret, which must not pass for a person.
                 if opened and not row.position.endswith(EARLIER_PERSON):

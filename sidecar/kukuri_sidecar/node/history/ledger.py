@@ -47,8 +47,10 @@ LATE = 2
 ALONE = 4  # It is ours, and no neighbour has been sent it. Released versions report the loss of only these.
 HEARD = 8  # Only a cursor's past has it: it was passed before it was stored, or retracts nothing that we had.
 OURS = 16  # We wrote it and have watched for its mark, so its deletion without one is a loss.
-AGAIN = 32  # It has taken the place of the same message, which we could not read when it first arrived.
+AGAIN = 32  # It has taken the place of the same message, which read differently when it first arrived.
 PRIVATE = 128  # It retracts a private message. With ``HEARD``, that was not for us.
+RULED = 256  # A ruling has made it arrive again. While it is hidden, cursors pass it as a retraction.
+ELSEWHERE = 512  # Before it arrived again, ``Unsent`` knew that another device holds it.
 
 STUB = "SELECT arrival, kind, position, flags, rank, length(envelope) FROM entries"
 KINDS_OF = "SELECT substr(position, 7), kind FROM entries WHERE substr(position, 7) IN ({})"
@@ -155,16 +157,17 @@ class Ledger:
     def insert(self, rows: Sequence[Row], permanent_bytes: int, wall_ms: int) -> None:
         """Store the rows that are new. A retraction takes the place of its message."""
         totals, values = self.totals, []
+        rows = self._renew(rows)
         sources = [self.source(row.position[TIME_BYTES:-4]) for row in rows]
         pairs = zip(rows, sources, strict=True)
         inside = [(row.position[TIME_BYTES:],) for row, source in pairs if source.spans(row.position)]
         stored: dict[bytes, int] = dict(execute_in_bulk(self.sql, KINDS_OF, inside))
         for (arrival, kind, position, flags, content), source in zip(rows, sources, strict=True):
             if stored and (number := position[TIME_BYTES:]) in stored:
-                if kind < stored[number] or (kind == stored[number] and not flags & AGAIN):
+                if kind <= stored[number]:
                     continue
                 self.delete([one._replace(flags=0) for one in self.stubs(OF_NUMBERS, number, number)])
-                self.has_retracted |= kind > stored[number]
+                self.has_retracted = True
             size, time_ms, seq = len(content), time_of(position), int.from_bytes(position[-4:])
             rank = None
             if totals.size_bytes - totals.rolling_bytes + size > permanent_bytes:
@@ -186,6 +189,25 @@ class Ledger:
             self._count(kind, position, size, source, 1)
         execute_in_bulk(self.sql, "INSERT INTO entries VALUES {}", values)
 
+    def _renew(self, rows: Sequence[Row]) -> Sequence[Row]:
+        """Move the messages that arrive again, and return the other rows. Ranks and summaries stay."""
+        again = {row.position: row for row in rows if row.flags & AGAIN}
+        if not again:
+            return rows
+        read = f"{STUB} WHERE kind = {Kind.MESSAGE:d} AND position IN ({{}})"
+        stubs = list(map(Stub._make, execute_in_bulk(self.sql, read, [(one,) for one in again])))
+        values = []
+        for stub in stubs:
+            arrival, kind, position, flags, content = again[stub.position]
+            values.append(
+                (arrival, kind, position, flags, stub.rank, checksum(kind, position, content), content)
+            )
+            self.totals.last = max(self.totals.last, arrival)
+        self._erase(stubs)  # An update would not fire the triggers of the index.
+        execute_in_bulk(self.sql, "INSERT INTO entries VALUES {}", values)
+        moved = {stub.position for stub in stubs}
+        return [row for row in rows if not (row.flags & AGAIN and row.position in moved)]
+
     def delete(self, stubs: list[Stub]) -> None:
         """Delete rows, without a tombstone."""
         for arrival, kind, position, flags, rank, size in stubs:
@@ -195,6 +217,9 @@ class Ledger:
             if flags & (ALONE | OURS) and (number := position[TIME_BYTES:]) not in self._acked:
                 read = "SELECT envelope FROM entries WHERE arrival = ?"
                 self.lost[number] = self.sql.execute(read, (arrival,)).fetchone()[0]
+        self._erase(stubs)
+
+    def _erase(self, stubs: list[Stub]) -> None:
         if stubs:
             self.last_deleted = max(self.last_deleted, *(stub.arrival for stub in stubs))
             execute_in_bulk(

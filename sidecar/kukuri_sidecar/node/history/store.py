@@ -213,13 +213,10 @@ class HistoryStore(SqlStore):
             _IN_RANGE, (kind, low, high), f"position {'ASC' if ascending else 'DESC'}", limit, sieve
         )
         if extra := [row for row in self.unsaved.values() if row.kind == kind and low <= row.position < high]:
-            merged = sorted(
-                {row.position: row for row in (*extra, *rows)}.values(),
-                key=itemgetter(2),
-                reverse=not ascending,
-            )
+            found = {row.position: row for row in (*rows, *extra)}
+            merged = sorted(found.values(), key=itemgetter(2), reverse=not ascending)
             # Unsaved rows beyond the last saved one would hide the saved rows that were not read.
-            rows = merged[: min(limit, merged.index(rows[-1]) + 1) if rows else limit]
+            rows = merged[: min(limit, merged.index(found[rows[-1].position]) + 1) if rows else limit]
         return self._current(rows)
 
     def arrived(self, after: int, until: int, limit: int) -> list[Row]:

@@ -80,6 +80,10 @@ class Unsent:
                 await anyio.lowlevel.checkpoint()
         return True
 
+    def has_passed(self, arrival: int) -> bool:
+        """Return whether our entry with this arrival number is known to be elsewhere."""
+        return arrival <= self._sent
+
     async def can_be_sent(self) -> bool:
         """Return whether something is unsent, and a neighbour is there that could show it."""
         copy = self._copy

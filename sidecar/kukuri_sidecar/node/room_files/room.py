@@ -55,6 +55,7 @@ class Room:
         self._collector = Collector(site, topic, slots)
         self._has_quota = anyio.Event()
         self._scanner = Scanner(topic, site.groups)
+        self._scanner.reads_hidden = False
         self._sweeper = Sweeper(site, self._scanner, self._collector)
         self._saved: Cursors = {}
         self._askers: dict[EndpointId, int] = {}  # The keepers that wait for references, and after which.

@@ -21,7 +21,7 @@ class Link(NamedTuple):
     target: int
     talk: int  # The other person of a private conversation, or 0.
     emoji: int | None
-    writer: int
+    writer: int | None  # None if it is hidden: it is then not stored, and only stamps its target as changed.
     number: int  # Of a reaction, it stands for the spelling.
     position: bytes | None
 
@@ -57,7 +57,9 @@ TABLES = ("folds_links", "folds_tallies", "folds_stale")
 
 def add(sql: Connection, links: Sequence[Link]) -> None:
     """Add links. Those that are there already are left alone."""
-    execute_in_bulk(sql, "INSERT OR IGNORE INTO folds_links VALUES {}", links)
+    execute_in_bulk(
+        sql, "INSERT OR IGNORE INTO folds_links VALUES {}", [one for one in links if one.writer is not None]
+    )
 
 
 def take_changes(sql: Connection, links: Sequence[Link], last: int) -> dict[int, int]:

@@ -29,6 +29,7 @@ RUNS = f"""runs(run) AS (SELECT min(id) >> {8 * ID_BYTES} FROM terms
     LIMIT 1 << 20)"""  # noqa: S608
 CLEARED_ROWS = 4_096  # Dropping a full table would keep all its pages in memory.
 BUILD_CACHE_KIB = 2_048
+_MARK_BITS, _MARK = 0xFFFFFF, 0x484944  # The end of a seal that no release without hiding accepts.
 
 
 class State(NamedTuple):
@@ -86,6 +87,23 @@ def read_state(query: Query, part_count: int) -> State | None:
         case [(bytes(), int(), int(), int(), int(), int()) as values]:
             return State(*values)
     return None
+
+
+def marked(seal: int) -> int:
+    """Return the seal of an index that may lack hidden messages."""
+    return seal & ~_MARK_BITS | _MARK
+
+
+def is_unmarked(query: Query) -> bool:
+    """Return whether there is an index, and its seal is not ``marked``."""
+    read = f"SELECT 1 FROM terms_state WHERE seal & {_MARK_BITS} != {_MARK}"  # noqa: S608
+    return "terms_state" in parts(query) and bool(query(read, ()))
+
+
+def mark(query: Query) -> None:
+    """Mark the seal in place, as a new index would not tell folded cursors of lost reactions."""
+    if is_unmarked(query):
+        query("UPDATE terms_state SET seal = seal & ? | ?", (~_MARK_BITS, _MARK))
 
 
 def clear(sql: Connection, names: list[str]) -> bool:

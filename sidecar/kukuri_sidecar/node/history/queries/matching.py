@@ -34,6 +34,7 @@ class Filter(Struct, frozen=True):
     unread: str | Mapping[bytes | None, str] | None = None
     by: str | None = None
     muted_reactions: frozenset[bytes] = frozenset()  # Those of ``muted`` whose reactions are not folded in.
+    with_hidden: bool = False  # Only for pages that are neither searched nor folded.
 
     @property
     def needs_timeline(self) -> bool:

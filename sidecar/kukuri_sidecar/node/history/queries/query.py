@@ -67,6 +67,7 @@ class Query:
             or not all(wanted.where.values())
             or bool(wanted.with_person and not self._access.has_persons)
         )
+        self._shuns_index = wanted.with_hidden and self._access.has_hides  # It lacks the hidden messages.
         self._lookup: Lookup | None = None  # It holds until the next pause.
         self._work = history.store.work
         self._scanned: Folds | None = None
@@ -132,7 +133,9 @@ class Query:
         """Wait for the index, if the history has one that works. All badges then share one pass of it."""
         wait_s = WAIT_S
         while not self._is_impossible and not (lookup := self.look()):
-            if not ((index := self._history.index) and index.is_kept and index.is_working):
+            if self._shuns_index or not (
+                (index := self._history.index) and index.is_kept and index.is_working
+            ):
                 break
             yield from self._pause(wait_s := min(LONGEST_WAIT_S, 1.2 * wait_s))
         return None if self._is_impossible else lookup
@@ -284,7 +287,7 @@ class Query:
 
     def look(self) -> Lookup | None:
         """Return the index, if it has all that this query must cover."""
-        if self._lookup is None:
+        if self._lookup is None and not self._shuns_index:
             self._keep_index()
             index = cast("Index | None", self._history.index)
             if index and (keys := index.covering(self._last)):
@@ -333,7 +336,9 @@ class Query:
         wanted, envelope = self._wanted, parse_envelope(row.content)
         if envelope is None or not wanted.takes_author(envelope):
             return None
-        content = content_of(self._access, envelope, with_private=bool(wanted.with_person))
+        content = content_of(
+            self._access, envelope, with_private=bool(wanted.with_person), with_hidden=wanted.with_hidden
+        )
         if not (content and (wanted.selects if wanted.folded else wanted.matches)(content)):
             return None
         is_read = wanted.unread is not None and not self._history.part(ReadMarks).is_unread(wanted, content)

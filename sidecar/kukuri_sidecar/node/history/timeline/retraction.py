@@ -8,6 +8,7 @@ from itertools import chain
 
 from kukuri_sidecar.errors import SidecarError, UnknownMessage
 from kukuri_sidecar.node.history.files import DUE, HAS_EDITED
+from kukuri_sidecar.node.history.folding import attachment_of
 from kukuri_sidecar.node.history.opening import Found, writer_of
 from kukuri_sidecar.node.history.queries.matching import Filter
 from kukuri_sidecar.node.history.queries.query import STEP_ROWS, Query
@@ -98,6 +99,8 @@ def _numbered_edits(
     """Read only these devices' messages rather than build an index that the room may have no use for."""
     if not devices:
         return []
+    if history.topic.access.hides(target):
+        return (yield from _hidden_edits(history, name, writer_of(target), devices))
     from kukuri_sidecar.node.history.queries.folds import scan
 
     if history.index and history.index.is_timeline:
@@ -105,6 +108,20 @@ def _numbered_edits(
     else:
         folds = yield from scan(history, chain(*(history.store.by_author(one, STEP_ROWS) for one in devices)))
     return [one for one in folds.numbered_edits(name, writer_of(target)) if one.envelope.author in devices]
+
+
+def _hidden_edits(
+    history: TopicHistory, name: bytes, writer: bytes, devices: Sequence[bytes]
+) -> Steps[list[Found]]:
+    """Folds lack these."""
+    edits: dict[tuple[int, bytes], Found] = {}
+    for rows in chain(*(history.store.by_author(one, STEP_ROWS) for one in devices)):
+        for one in filter(None, (Found.of(history.topic.access, row, with_hidden=True) for row in rows)):
+            edit = attachment_of(one.content) if writer_of(one.envelope) == writer else None
+            if edit and edit.target == name and edit.emoji is None and edit.number:
+                edits[edit.number, one.row.position] = one
+        yield 0
+    return [edits[key] for key in sorted(edits)]
 
 
 def _retract_own(history: TopicHistory, message: Envelope, name: MessageId) -> None:
