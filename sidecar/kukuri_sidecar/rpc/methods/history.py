@@ -120,6 +120,13 @@ class TopicHistoryParams(FilterParams, kw_only=True):
         Annotated[str, Meta(max_length=256)] | None,
         Meta(description="Id of a stored or retracted message, whose place is to be the middle of the page."),
     ] = None
+    with_hidden: Annotated[
+        bool,
+        Meta(
+            description="true: include the messages that a group's admin has hidden, and mark them. It "
+            "cannot be combined with `search` or `folded`."
+        ),
+    ] = False
 
 
 class HistoryMessage(Result):
@@ -140,6 +147,10 @@ class HistoryMessage(Result):
     other_person: OtherPerson
     edited: Edited | UnsetType = UNSET
     reactions: Reactions | UnsetType = UNSET
+    hidden: (
+        Annotated[bool, Meta(description="Only with `with_hidden`: true if an admin has hidden it.")]
+        | UnsetType
+    ) = UNSET
 
 
 class TopicHistoryResult(Result):
@@ -262,7 +273,9 @@ def _page(history: TopicHistory, params: TopicHistoryParams) -> Steps[TopicHisto
     places = [name for name in ("before", "after", "around") if getattr(params, name) is not None]
     if len(places) > 1:
         raise invalid(places[1], "pass only one of before, after and around")
-    wanted, limits = params.wanted(), (params.limit, PAGE_BYTES)
+    wanted, limits = replace(params.wanted(), with_hidden=params.with_hidden), (params.limit, PAGE_BYTES)
+    if wanted.with_hidden and (wanted.search or wanted.folded):
+        raise invalid("with_hidden", "only plain pages have hidden messages: leave out search and folded")
     # Released hosts expect a plain page to succeed while its file is repaired.
     query = Query(history, wanted, allows_holes=wanted == Filter() and places in ([], ["before"]))
     if params.around is not None:
@@ -274,6 +287,8 @@ def _page(history: TopicHistory, params: TopicHistoryParams) -> Steps[TopicHisto
         steps = query.page(pivot, *limits, older=True, newer=False)
     found, before, after, folds = yield from steps
     messages = _messages(history, found)
+    for message, one in zip(messages, found if wanted.with_hidden else (), strict=False):
+        message.hidden = history.topic.access.hides(one.envelope)
     for message, fold in zip(messages, folds or (), strict=False):
         message.payload_b64, message.edited, message.reactions = fold
     size_bytes = sum(map(_size_of, messages)) if folds else 0
