@@ -99,6 +99,9 @@ bench-marks: $(CAN_TEST) ## the traffic and disk writes of read marks in a simul
 bench-timeline: $(CAN_TEST) $(BINARY) ## [ARGS="--messages 20000"]: folded pages and badges among 100,000 messages, half of them reactions
 	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/timeline.py $(ARGS)
 
+bench-hiding: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--source --messages 10000"]: hiding 50,000 messages among 100,000, and a tenth of that
+	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/hiding.py $(ARGS)
+
 bench-everyday: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) $(JS_TOOLS) ## [ARGS=--source]: a changed cell, a badge, a count and a mark, in a small room and in one of ten times the size
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/everyday.py $(ARGS)
 
