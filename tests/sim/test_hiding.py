@@ -14,7 +14,7 @@ from e2e.kept_files import cached, fetch, share
 from kits.freed_files import SMALL, keeps_only, picture
 from kukuri_sidecar.errors import InvalidParams
 from kukuri_sidecar.node.backup.restoring import restore
-from kukuri_sidecar.node.groups import hiding
+from kukuri_sidecar.node.groups import handover, hiding
 from kukuri_sidecar.node.groups.log_file import LogFile
 from kukuri_sidecar.node.history.steps import Background
 from kukuri_sidecar.node.history.timeline.cursors import TopicCursors
@@ -22,7 +22,7 @@ from kukuri_sidecar.node.storage.database import Database
 from kukuri_sidecar.node.storage.sqlite_file import SqliteFile
 from kukuri_sidecar.node.topics.delivery import Delivery
 from peers import released
-from sim.family import count, founder, guest, listed, send, switch
+from sim.family import count, founder, guest, listed, send, start, switch
 from sim.hiding import Reader, Scene, told
 from sim.town.host import node
 from sim.town.loop import RUNNING
@@ -92,6 +92,40 @@ async def test_hiding_and_unhiding_change_only_what_is_shown(town):
     await scene.unhide()
     await scene.check(is_hidden=False)
     assert (stored(ben), await listed(ben)) == (before, pages)
+
+
+@in_town
+async def test_a_mark_that_moves_meanwhile_covers_only_what_is_before_it(town):
+    scene = await Scene().begin(town)
+    middle = await scene.say(scene.ada, channel="dogs", text="middle")
+    covered = {name for name, (_, to, _) in scene.sent.items() if not to}
+    await scene.say(scene.sam, channel="dogs", text="after it")
+    await scene.ben.call("topic.mark_read", up_to=scene.spam)
+    await scene.hide()
+    await scene.check(is_hidden=True)
+    await scene.ben.call("topic.mark_read", up_to=middle)
+    scene.read = covered
+    await scene.check(is_hidden=True)
+    await scene.unhide()
+    await scene.check(is_hidden=False)
+
+
+@in_town
+async def test_a_new_device_gets_the_letters_that_a_sweep_moves_during_its_handover(town, monkeypatch):
+    scene = await Scene().begin(town, reader="ada")
+    monkeypatch.setattr(handover, "STEP_ROWS", 1)
+    monkeypatch.setattr(handover, "PAUSE_S", 2)
+    phone, link = (
+        await start(town),
+        await scene.ada.call("topic.invite", role="device", private_messages=True),
+    )
+    phone.topic_id = await phone.laptop.join(invitation=link["invitation"])
+    await sleep(5)
+    await scene.hide()
+    assert not await listed(phone, with_person=True, with_hidden=True)
+    await sleep(60)
+    letters = await listed(phone, with_person=True, with_hidden=True)
+    assert [one["message_id"] for one in letters if one["hidden"]] == [scene.letter]
 
 
 @in_town
@@ -165,8 +199,11 @@ async def test_an_admin_reviews_and_retracts_hidden_messages(town):
     await scene.check(is_hidden=False)
 
 
+@pytest.mark.parametrize("is_undone", [False, True], ids=["hiding", "undone midway"])
 @in_town
-async def test_a_kill_at_each_step_and_then_an_unhiding_leave_counts_and_badges_right(town, monkeypatch):
+async def test_a_kill_at_each_step_and_then_an_unhiding_leave_counts_and_badges_right(
+    town, monkeypatch, is_undone
+):
     scene = await Scene().begin(town, reader="ada")
     ada, moments, writes = scene.ada, {}, []
 
@@ -192,12 +229,15 @@ async def test_a_kill_at_each_step_and_then_an_unhiding_leave_counts_and_badges_
         after_each(LogFile, "append", does_write=True)
         after_each(Background, "step", does_write=False)
         after_each(TopicCursors, "_step", does_write=False)
-        await scene.hide()
-        await scene.check(is_hidden=True)
+        town.tasks.start_soon(scene.hide)
+        if is_undone:
+            await mid_sweep(ada)
+            await scene.unhide()
+        await scene.check(is_hidden=not is_undone)
     await ada.laptop.quit()
     assert writes.count("transact") >= 5
     for profile, known in moments.values():
-        for unhides in (True, False):
+        for unhides in {False, not is_undone}:
             ada.laptop._profile = shutil.copytree(profile, town.new_folder() / "profile")
             await ada.laptop.start()
             reader = Reader(ada)
@@ -244,6 +284,17 @@ async def test_a_full_disk_pauses_the_sweep_and_falsifies_no_answer(town, is_hid
         await scene.check_queries(scene.ben, is_hidden=is_hidden)
     await sleep(70)
     await scene.check(is_hidden=is_hidden)
+
+
+@in_town
+async def test_a_disk_that_is_full_before_the_ruling_falsifies_no_count(town):
+    scene = await Scene().begin(town)
+    with full_disk(scene.ben.laptop):
+        await scene.hide()
+        await sleep(10)
+        await scene.check_queries(scene.ben, is_hidden=True)
+    await sleep(70)
+    await scene.check(is_hidden=True)
 
 
 @in_town
