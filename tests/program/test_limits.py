@@ -55,6 +55,8 @@ OF_ONE = """
     node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
     proto.group.keyring.MAX_EARLIER node.room_files.tracker.MAX_UNSAVED
     proto.group.exchange.MAX_OFFERED_BYTES proto.group.exchange.MAX_KNOCKS
+    proto.group.holding.MAX_APPLICATIONS proto.group.holding.MAX_VERSIONS
+    proto.group.holding.MAX_SHARED_PLACES
     node.peers.absences.MAX_NAMED node.topics.reunion.MAX_NOTED node.peers.dial_backoff.MAX_TRIED
     net.hosts.MAX_AWAITED_LOOKUPS net.hosts.MAX_KEPT_NAMES node.discovery.pkarr_pace.MAX_PACED_RELAYS
     node.storage.profile.MAX_BACKUPS node.room_files.answers.MAX_QUESTION_BYTES

@@ -25,6 +25,22 @@ TEXTS = {  # code: (message, remedy)
         "No member has let this device into the group yet. Only one who has heard of the invitation can.",
         "Keep the app running while the person who invited you is online.",
     ),
+    "request_unsent": (
+        "No member or keeper has taken this device's request to join. Version 0.8.0 and older cannot.",
+        "Keep the app running until one with a newer version is online.",
+    ),
+    "awaiting_approval": (
+        "A member or keeper holds this device's request to join, and no admin's decision has arrived.",
+        "Wait for an admin. This device keeps asking, and joining again asks at once.",
+    ),
+    "requests_full": (
+        "The members and keepers that were asked have no room for this device's request to join.",
+        "Keep the app running, as it asks again. An admin can make room, or send a personal invitation.",
+    ),
+    "join_declined": (
+        "An admin has declined or removed this device.",
+        "Ask an admin for a personal invitation.",
+    ),
     "invitation_unknown": (
         "Somebody asks to get in by an invitation that this device has not heard of.",
         "Keep the app running, and ask the person who made the invitation to come online.",

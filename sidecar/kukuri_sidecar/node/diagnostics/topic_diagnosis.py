@@ -50,7 +50,9 @@ _SHUT_OUT: dict[Standing | None, str] = {
     "used": "invitation_used",
     "withdrawn": "invitation_withdrawn",
     "full": "group_full",
+    "declined": "join_declined",
 }
+_ANSWERED = {"held": "awaiting_approval", "busy": "requests_full"}
 
 
 class TopicDiagnosis:
@@ -174,10 +176,11 @@ class TopicDiagnosis:
 
     def _certain(self) -> list[str]:
         """Return the codes of the causes that need no probe."""
+        applicant = self._topic.applicant
         codes = [
             "working_offline" if self._node.context.config.offline else None,
             None if self._topic.is_open else "paused",
-            _SHUT_OUT.get(self._standing()),
+            _SHUT_OUT.get(self._standing()) or (_ANSWERED.get(applicant.request) if applicant else None),
         ]
         return [code for code in codes if code]
 

@@ -117,7 +117,7 @@ def meeting_findings(
         return
     yield from (finding(code, [peer]) for peer, code in answered.items() if code != "peer_not_in_room")
     if not topic.access.is_admitted:
-        yield finding("awaiting_admission")
+        yield finding("request_unsent" if topic.applicant else "awaiting_admission")
     elif anyio.current_time() < topic.opened_at + SETTLE_S:
         yield finding("searching")
     elif others := [peer for peer, code in answered.items() if code == "peer_not_in_room"]:

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import NeighborDownReason, Standing
 from kukuri_sidecar.errors import ModeMismatch
-from kukuri_sidecar.node.groups.names import log_name
+from kukuri_sidecar.node.groups.names import log_name, requests_name
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
@@ -29,6 +29,7 @@ from kukuri_sidecar.wire.private_topic import TopicKeys
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.groups.membership import Membership
+    from kukuri_sidecar.proto.group.holding import SharedPlaces
 
 GROUPS_SHOW = (
     "a group's members and keepers see its devices, persons, roles and invitations; a newcomer reads all "
@@ -61,6 +62,7 @@ class Groups(Service):
         self.open: dict[TopicId, Membership] = {}
         self.founded: dict[TopicId, list[bytes]] = {}  # The first records of a group that is being created.
         self.former_keys: list[SecretKey] = []
+        self.shared_places: SharedPlaces | None = None  # for the requests to join of all groups
         self.follower: Follower | None = None
         self.on_change: Callable[[], None] = lambda: None
         self.on_neighbor_down: Callable[[TopicId, EndpointId], None] = lambda _group, _peer: None
@@ -226,12 +228,14 @@ class GroupPart(Part):
             self._service.changed()
 
     async def erase(self) -> None:
-        """Delete the log, also one of an earlier run."""
+        """Delete the log and the requests to join, also those of an earlier run."""
         await self.release()
         name, profile = log_name(self.topic.topic_id), self._service.history.disk.profile
         if profile and self.topic.keys:
+            requests, writer = requests_name(self.topic.topic_id), self._service.history.disk.writer
             profile.report(name, None)
-            await self._service.history.disk.writer.call(profile.remove, name, *backup_names(name))
+            await writer.call(profile.report, requests, None)  # A write that is under way may still fail.
+            await writer.call(profile.remove, requests, name, *backup_names(name))
 
 
 def _followed(settings: TopicSettings) -> tuple[object, ...]:

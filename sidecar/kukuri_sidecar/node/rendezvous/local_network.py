@@ -97,7 +97,7 @@ class LocalNetworkRendezvous:
 
     def tags(self) -> tuple[bytes, ...]:
         """Return the short hashes that advertise our topics by mDNS, most recently joined topic first."""
-        latest = list(reversed(self._searches.values()))[:MAX_TAGS]
+        latest = [one for one in reversed(self._searches.values()) if not one.plan.only_reads][:MAX_TAGS]
         return tuple(topic_tag(one.topic_id, one.plan.secret, self._own_id) for one in latest)
 
     def found(self, discovered: Discovered, tags: tuple[bytes, ...] | None) -> None:

@@ -122,7 +122,7 @@ class PkarrRoster:
             self.led_in = None
         if self._leads_to_us(own):
             self.write_at, self.led_in = inf, epoch
-        elif self.write_at == inf:
+        elif self.write_at == inf and not self.search.plan.only_reads:
             spread_s = SPREAD_S * self._rng.random() if self.search.neighbors() else 0.0
             self.write_at = max(now, self._patient_until) + spread_s
 

@@ -308,7 +308,7 @@ class Rendezvous(Service):
                 wall_ms=self._context.wall_ms,
                 counters=self._counters_of(search.topic_id, "announce"),
                 pace=pace,
-                is_resting=rest.check,
+                is_resting=lambda: search.plan.only_reads or rest.check(),
             )
             self._rests[search.topic_id], rest.on_wake = rest, roster.wake
             self._running[search.topic_id] = search.plan, scope, roster
@@ -348,7 +348,7 @@ class Rendezvous(Service):
                 self._providers,
                 search.topic_id,
                 self._peers,
-                own_ticket=self._own_ticket,
+                own_ticket=lambda: None if search.plan.only_reads else self._own_ticket(),
                 neighbors=lambda: len(search.neighbors()),
                 rng=self._context.rng,
                 counters=counters,
@@ -369,6 +369,7 @@ class Rendezvous(Service):
                 counters=counters,
                 pace=pace,
                 on_found=partial(search.on_found, "dht"),
+                only_reads=search.plan.only_reads,
             )
         return AnnounceScheme(
             self._dht,
@@ -382,7 +383,7 @@ class Rendezvous(Service):
             wall_ms=self._context.wall_ms,
             counters=counters,
             pace=pace,
-            is_resting=rest.only_listens,
+            is_resting=lambda: search.plan.only_reads or rest.only_listens(),
             on_found=partial(search.on_found, "dht"),
         )
 

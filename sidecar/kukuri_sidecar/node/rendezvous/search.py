@@ -22,6 +22,8 @@ class Plan:
     secret: bytes | None = field(default=None, repr=False)
     # True unless the join has listed the schemes. Only then are pkarr relays used without being asked for.
     is_default: bool = False
+    # True for a group's applicant, which finds members but must not be found in their place.
+    only_reads: bool = False
 
 
 class TopicSearch(Struct, frozen=True):

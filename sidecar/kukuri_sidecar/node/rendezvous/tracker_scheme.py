@@ -97,7 +97,9 @@ class TrackerScheme:
         counters: RendezvousCounters,
         pace: Pace | None = None,
         on_found: Callable[[float], None] = lambda _: None,
+        only_reads: bool = False,
     ) -> None:
+        self._only_reads = only_reads
         self._pace = pace or Pace()
         self._dht = dht
         self._topic_id = topic_id
@@ -115,7 +117,7 @@ class TrackerScheme:
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
         """Keep announcing ourselves in the DHT, and yield the topic members found there. Ids may repeat."""
         started = anyio.current_time()
-        publish_at = -inf
+        publish_at = inf if self._only_reads else -inf
         while True:
             await self._pace.turn(lambda: not self._pace.rounds)
             present, past = self._slots()

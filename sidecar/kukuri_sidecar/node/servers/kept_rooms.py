@@ -26,14 +26,14 @@ from kukuri_sidecar.node.storage.sqlite_file import connect_read_only
 from kukuri_sidecar.wire.ids import BlobHash, TopicId
 
 _TOPIC_FILE = re.compile(
-    r"(history|state|group)-([0-9a-f]{64})(\.(public|private|keeper))?\.(sqlite2?|log)"
+    r"(history|state|group)-([0-9a-f]{64})(\.(public|private|keeper))?\.(sqlite2?|log|requests)"
     r"(\.spare)?(\.damaged|\.rescued)?(-wal|-shm|-journal|(\.[0-9])?\.corrupt)?"
 )
 
 
 @dataclass(slots=True)
 class Sizes:
-    """What a topic takes on the disk. A group's log counts as history."""
+    """What a topic takes on the disk. A group's log and its requests to join count as history."""
 
     history_bytes: int = 0
     state_bytes: int = 0

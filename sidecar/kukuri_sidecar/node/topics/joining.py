@@ -176,7 +176,9 @@ class Joining(Part):
     def offer(self, peer: EndpointId) -> None:
         """Send a connected peer a Join, if we need it and it may learn the topic's id."""
         topic = self.topic
-        if not topic.join.neighbors:
+        if topic.applicant:
+            topic.applicant.found(peer)
+        elif not topic.join.neighbors:
             self._consider([peer], anyio.current_time())
             self._book_attempt()
         elif self._finders.common.has_shown(peer, (topic.topic_id, topic.settings.rendezvous_secret)):
@@ -189,13 +191,23 @@ class Joining(Part):
 
     def ask_for_proof(self, peer: EndpointId) -> bool:
         """Ask a connected peer for its role in a private topic; return False if it may not learn the id."""
+        return self.may_know(peer) and self._swarm.streams.ask_for_proof(self.topic.topic_id, peer)
+
+    def may_know(self, peer: EndpointId) -> bool:
+        """Return whether a peer may learn the topic's id."""
         topic = self.topic
         listed = topic.topic_id, topic.settings.rendezvous_secret
-        may_know = peer in topic.join.candidates or self._finders.common.has_shown(peer, listed)
-        return may_know and self._swarm.streams.ask_for_proof(topic.topic_id, peer)
+        return topic.join.has_candidate(peer) or self._finders.common.has_shown(peer, listed)
+
+    def take_part(self) -> None:
+        """Look for neighbours as members do, now that we are no longer an applicant."""
+        self.topic.join.network_changed(anyio.current_time())
+        self.seek((), is_new=False, is_new_plan=True)
 
     def network_changed(self, now: float) -> None:
         """Try again at once if we have no neighbour: the new network may reach more peers."""
+        if self.topic.applicant:
+            self.topic.applicant.ask()
         self.topic.join.network_changed(now)
         self.supervise(now)
         self._book_roll_call(now)
@@ -204,7 +216,9 @@ class Joining(Part):
         """Add a peer found by rendezvous as a candidate; it may turn out not to be a member."""
         topic, now = self.topic, anyio.current_time()
         topic.join.found(peer, now)
-        if topic.join.neighbors:
+        if topic.applicant:
+            topic.applicant.found(peer)
+        elif topic.join.neighbors:
             self._swarm.handle(PeersDiscovered(topic.topic_id, (peer,)))
             if len(topic.join.neighbors) < FEW_NEIGHBORS:
                 self._swarm.handle(JoinTopic(topic.topic_id, (peer,)))
@@ -222,7 +236,8 @@ class Joining(Part):
         topic = self.topic
         if peer in topic.join.candidates and not topic.is_passive:
             topic.last_error = error.kind
-            self._peers.absences.wait_for(peer, error, may_call=self._can_be_found())
+            if not topic.applicant:
+                self._peers.absences.wait_for(peer, error, may_call=self._can_be_found())
             topic.join.unreachable(peer, anyio.current_time())
             self._book_attempt()
 
@@ -242,20 +257,29 @@ class Joining(Part):
         topic, rendezvous = self.topic, self._finders.rendezvous
         if rendezvous is None or topic.is_passive:
             return
+        if topic.applicant and not topic.applicant.searches:
+            rendezvous.withdraw(topic.topic_id)
+            return
         settings = topic.settings
         schemes = (settings.rendezvous or self._context.config.rendezvous).schemes
         if "tracker" in schemes and topic.latest is None:
             topic.latest = deque(maxlen=LATEST_MESSAGES)
         is_default = settings.rendezvous is None or settings.rendezvous.is_default
         listed = topic.topic_id, settings.rendezvous_secret
+
+        def has_shown(peer: EndpointId) -> bool:
+            """Whoever has a group's invitation can show it, but only an active device leads into it."""
+            is_inside = not topic.access.has_persons or topic.access.lets_in(peer)
+            return is_inside and self._finders.common.has_shown(peer, listed)
+
         rendezvous.start(
             TopicSearch(
                 topic_id=topic.topic_id,
-                plan=Plan(tuple(schemes), settings.rendezvous_secret, is_default),
+                plan=Plan(tuple(schemes), settings.rendezvous_secret, is_default, bool(topic.applicant)),
                 topics=self._finders.listener,
                 neighbors=lambda: tuple(topic.join.neighbors),
                 message_hashes=lambda: tuple(topic.latest or ()),
-                has_shown=lambda peer: self._finders.common.has_shown(peer, listed),
+                has_shown=has_shown,
                 expected_ms=lambda: max(topic.expected_ms, topic.settings.joined_at_ms or 0),
                 quiet_from_ms=lambda: topic.quiet_from_ms,
             )
@@ -265,7 +289,8 @@ class Joining(Part):
         """Send the Joins that are due, and set the timer for the next ones."""
         topic = self.topic
         while now >= topic.join.deadline:
-            if chosen := self._inviters_first(topic.join.on_deadline(now), now):
+            chosen = self._inviters_first(topic.join.on_deadline(now), now)
+            if chosen and not topic.applicant:
                 if not self._peers.shares.takes(topic.topic_id, None):
                     topic.last_error = LimitReached.kind
                 self._swarm.handle(JoinTopic(topic.topic_id, tuple(chosen)))
@@ -296,7 +321,7 @@ class Joining(Part):
 
     def _book_roll_call(self, now: float) -> None:
         def call(_: float) -> None:
-            if not (self.topic.join.neighbors or self.topic.is_passive):
+            if not (self.topic.join.neighbors or self.topic.is_passive or self.topic.applicant):
                 self._peers.roll_call(self.topic.join.likeliest(MAX_CANDIDATES))
 
         self._context.timer_queue.set((self, "roll call"), now + ROLL_CALL_AFTER_S, call)

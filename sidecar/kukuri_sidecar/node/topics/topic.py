@@ -7,12 +7,12 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AsyncExitStack
 from enum import IntEnum, auto
 from math import inf
-from typing import TypeVar, cast
+from typing import Protocol, TypeVar, cast
 
 import anyio
 from msgspec import Struct
 
-from kukuri_sidecar.common_types import NeighborDownReason, Role
+from kukuri_sidecar.common_types import NeighborDownReason, RequestState, Role
 from kukuri_sidecar.node.rendezvous.resting import Lineup
 from kukuri_sidecar.node.service import Fill, NodeContext, Signal
 from kukuri_sidecar.node.topics.dates import Dates
@@ -57,6 +57,19 @@ class Heard(Struct):
     sender: EndpointId | None = None
     round: int | None = None
     is_private: bool = False  # Only readers who ask for private messages may get it.
+
+
+class Applicant(Protocol):
+    """Takes the place of a topic's Joins while this device waits for a group's approval."""
+
+    searches: bool
+    request: RequestState
+
+    def ask(self) -> None:
+        """Ask at once."""
+
+    def found(self, peer: EndpointId) -> None:
+        """Handle a peer that may be a member."""
 
 
 class Place(IntEnum):
@@ -183,6 +196,7 @@ class Topic:
         self.on_member: Signal[[EndpointId | None]] = Signal()
         self.unsaved: str | None = None  # Why the disk lacks the latest settings, and the remedy.
         self.expected_ms = 0  # The Unix time until which a member was here, or an invitation is open.
+        self.applicant: Applicant | None = None
         self.lineup: Lineup | None = None  # Only a group has one.
         self.quiet_from_ms = inf  # The Unix time from which a group may rest.
         self.last_error: str | None = None

@@ -646,7 +646,9 @@ class Topics(Service):
             topic.part(Joining).offer(peer)
 
     def _listed(self, peer: EndpointId) -> Sequence[tuple[TopicId, bytes | None]]:
-        return [(topic.topic_id, topic.settings.rendezvous_secret) for topic in self._concerning(peer)]
+        # A lonely member would take an applicant for a candidate, and keep dialling it.
+        shown = (topic for topic in self._concerning(peer) if not topic.applicant)
+        return [(topic.topic_id, topic.settings.rendezvous_secret) for topic in shown]
 
     def _info(self, topic: Topic, now: float) -> TopicStatus:
         connections = filter(None, map(self._peers.connection, topic.join.neighbors))
