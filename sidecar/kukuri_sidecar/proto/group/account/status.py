@@ -31,6 +31,8 @@ NO_KEY = "the account lacks this group's key: bring a device that has it online,
 KEY_REFUSED = "the person has left this group or was removed from it: ask for a new invitation"
 NO_MEMBER = "no member has let this device in yet: one must be online, and if one is, unlock the account"
 NOBODY = "no member has let this device in yet: one must be online, and a group without any needs a backup"
+AWAITS_APPROVAL = "an admin must approve this device's request: the account's other devices then follow"
+DECLINED = "an admin has declined this device's request: ask for a personal invitation"
 UNREACHED = "a removed device may still be in this group: unlock the account and enter the group to remove it"
 BORROWED = "the person's key stays on this device until it has caught up with a member"
 UNCOPIED = f"the group's key is not kept here, as its device has shared more than {MAX_KEYS} keys"
@@ -111,6 +113,10 @@ def _room_note(survey: Survey, room: bytes) -> str | None:
     if group := survey.groups.get(room):
         if has_removed(group, survey.own_id) and not group.lent_request:
             return INVITED_AGAIN if survey.is_member and survey.later_keys(room) else SHUT_OUT
+        if group.standing == "declined":
+            return DECLINED
+        if group.standing == "waiting" and group.own_application():
+            return AWAITS_APPROVAL
         if survey.is_member and removing.targets(survey, group):
             return UNFINISHED
         if survey.is_split(room):
