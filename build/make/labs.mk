@@ -102,6 +102,9 @@ life: $(CAN_TEST) ## [SEEDS=20] [ARGS="--seed 7 --released e5cf3de5"] [ARGS="--r
 town: $(CAN_TEST) ## [ARGS="--only stories --first 7 --seeds 1 -v"]: whole nodes behind routers on a virtual clock: do friends always meet, and what does a day cost?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.town $(ARGS)
 
+applicants: $(CAN_TEST) ## [ARGS="--applicants 30 --minutes 10"]: 300 ask to join a group for an hour in the town: do guests get in, and what does it cost?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.town.applicants $(ARGS)
+
 sim-crowd: $(CAN_TEST) ## [NODES="100 1000 10000"] [ARGS="--seed 7"]: a signed topic with churn in which a fifth of the members write: losses, bytes, memory
 	PYTHONPATH=sidecar:tests $(PY) -m sim.crowd $(if $(NODES),--nodes $(NODES)) $(ARGS)
 

@@ -1,0 +1,458 @@
+"""Requests to join that need an admin's approval, among whole nodes."""
+
+import errno
+import json
+from asyncio import sleep
+from itertools import pairwise
+
+import pytest
+
+from kits import account_kit as accounts
+from kits.account_kit import group, members, restart
+from kits.door_kit import FIXED_PORT, add_keeper, apply, connected, decide, door, has, lists, start
+from kukuri_sidecar.errors import JoinDeclined, Removed, UnknownMember
+from kukuri_sidecar.events import GroupChangedEvent, GroupJoinRequestEvent, PeerStateEvent
+from kukuri_sidecar.node.groups import request_file
+from kukuri_sidecar.node.servers import kept_rooms
+from kukuri_sidecar.node.storage import profile
+from kukuri_sidecar.node.topics.invitation import decode_invitation
+from kukuri_sidecar.proto.group import holding
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from peers import released
+from sim.town import applicants
+from sim.town.host import NO_SERVERS
+from sim.town.keeper import serve
+from sim.town.system import released_program
+from sim.town.town import in_town, run
+
+
+async def club(town, *guests):
+    ada, eve = await start(town), await start(town)
+    topic = await group(ada, "club", *guests)
+    return ada, eve, topic, await door(ada, topic)
+
+
+def saved(laptop):
+    return list(laptop._profile.glob("*.requests"))
+
+
+def membership(laptop, topic):
+    return laptop.sidecar.node.groups.open[TopicId.from_hex(topic)]
+
+
+def of_kind(laptop, kind):
+    return [one for one in laptop.events if isinstance(one, kind)]
+
+
+def address(laptop):
+    return f"{laptop.id}@{laptop.ip}:4433"
+
+
+async def first_finding(laptop, topic):
+    return (await laptop.call("topic.diagnose", topic_id=topic, timeout_ms=0))["findings"][0]["code"]
+
+
+@in_town
+async def test_an_applicant_hangs_up_asks_ever_more_rarely_and_is_dialled_by_its_approver(town):
+    ada, eve, topic, link = await club(town)
+    calls = []
+
+    def note(event):
+        if isinstance(event, PeerStateEvent) and event.state in ("connected", "disconnected"):
+            calls.append(town.now)
+
+    ada.on_event = note
+    await apply(eve, link, greeting="hello")
+    await lists(ada, topic, {eve: "hello"})
+    await sleep(1_000)
+    begins, ends = calls[::2], calls[1::2]
+    assert all(2 <= end - begin < 3 for begin, end in zip(begins, ends, strict=True))
+    pauses = [later - earlier for earlier, later in pairwise(begins)]
+    assert (pauses, len(pauses) in (5, 6)) == (sorted(pauses), True)
+    assert len(of_kind(ada, GroupJoinRequestEvent)) == len(of_kind(eve, GroupChangedEvent)) == 1
+    own = await eve.call("group.members", topic_id=topic)
+    assert (own["standing"], own["awaits_approval"], own["request"]) == ("waiting", True, "held")
+    assert (own["people"], await first_finding(eve, topic)) == ([], "awaiting_approval")
+    assert not membership(ada, topic).topic.join.has_candidate(bytes.fromhex(eve.id))
+    for _ in range(2):
+        await decide(ada, "approve", topic, eve)
+    await has(eve, topic, "standing", "active", patience_s=1)
+    assert await town.talk([(topic, [ada, eve])]) < 2
+    assert (await members(eve, topic, "request"), saved(ada)) == (None, [])
+
+
+@pytest.mark.parametrize("cause", ["start", "online", "join"])
+@in_town
+async def test_an_applicant_asks_at_once_after(town, cause):
+    ada, eve, topic, link = await club(town)
+    await apply(eve, link)
+    await sleep(300)
+    if cause == "online":
+        await eve.call("config.set", patch={"offline": True})
+    await decide(ada, "decline", topic, eve)
+    await sleep(1)
+    assert await members(eve, topic, "standing") == "waiting"
+    if cause == "start":
+        await restart(eve)
+    elif cause == "online":
+        await eve.call("config.set", patch={"offline": False})
+    else:
+        await eve.call("topic.join", topic_id=topic)
+    await has(eve, topic, "standing", "declined", patience_s=2)
+
+
+@in_town
+async def test_admin_and_applicant_never_meet_and_a_keeper_is_killed_between_them(town):
+    ada, eve, topic, _ = await club(town, ben := await start(town))
+    keeper, line = await add_keeper(town, ada, topic)
+    link = await door(ada, topic)
+    assert [one.endpoint_id.hex() for one in decode_invitation(link).hints] == [ada.id, keeper.id]
+    await ada.quit()
+    await ben.quit()
+    await apply(eve, link, greeting="a secret greeting")
+    await has(eve, topic, "request", "held")
+    await keeper.kill()
+    await eve.quit()
+    assert b"secret" not in saved(keeper)[0].read_bytes()
+    await serve(keeper, line)
+    await ada.start()
+    await lists(ada, topic, {eve: "a secret greeting"})
+    await keeper.kill()
+    await restart(ada)
+    await lists(ada, topic, {eve: "a secret greeting"}, patience_s=1)
+    await decide(ada, "approve", topic, eve)
+    await serve(keeper, line)
+    await sleep(10)
+    await ada.quit()
+    assert saved(keeper) == []
+    await eve.start()
+    await has(eve, topic, "standing", "active")
+
+
+@in_town
+async def test_a_member_passes_a_request_on_but_neither_sees_nor_saves_it(town):
+    ada, eve, topic, link = await club(town, ben := await start(town))
+    await sleep(1)
+    await ada.quit()
+    await apply(eve, link, greeting="hello", bootstrap=[address(ben)])
+    await has(eve, topic, "request", "held")
+    await eve.quit()
+    assert (await members(ben, topic, "join_requests"), saved(ben)) == ([], [])
+    assert not of_kind(ben, GroupJoinRequestEvent)
+    await ada.start()
+    await lists(ada, topic, {eve: "hello"})
+    for role, count in (("admin", 1), ("member", 0)):
+        await ada.call("group.set_role", topic_id=topic, endpoint_id=ben.id, role=role)
+        await lists(ben, topic, {eve: "hello"} if count else {})
+        assert (len(saved(ben)), len(of_kind(ben, GroupJoinRequestEvent))) == (count, 1)
+    await decide(ada, "approve", topic, eve)
+    await sleep(1)
+    await ada.quit()
+    await eve.start()
+    await has(eve, topic, "standing", "active")
+
+
+@in_town
+async def test_an_enrolled_keeper_holds_requests_until_the_group_is_deleted(town):
+    served = await serve(town.laptop(NO_SERVERS | FIXED_PORT, router="none"), enrol=True)
+    ada, eve = await start(town, {"keepers": [served.address]}), await start(town)
+    topic = await group(ada, "club")
+    await has(ada, topic, "keepers", [served.endpoint_id], patience_s=20)
+    link = await door(ada, topic)
+    await sleep(2)
+    await ada.quit()
+    await apply(eve, link)
+    await has(eve, topic, "request", "held")
+    await eve.quit()
+    await served.laptop.kill()
+    await serve(served.laptop, enrol=True)
+    await ada.start()
+    await lists(ada, topic, {eve: ""}, patience_s=10)
+    await served.laptop.quit()
+    assert saved(served.laptop)
+    kept_rooms.delete(served.laptop._profile, TopicId.from_hex(topic))
+    await ada.call("topic.leave", topic_id=topic)
+    assert saved(served.laptop) == saved(ada) == []
+
+
+@in_town
+async def test_joining_again_replaces_the_greeting(town):
+    ada, eve, topic, link = await club(town)
+    for params, greeting in (
+        ({"invitation": link, "greeting": "one"}, "one"),
+        ({"topic_id": topic}, "one"),
+        ({"invitation": link}, ""),
+        ({"topic_id": topic, "greeting": "ü" * 128}, "ü" * 128),
+    ):
+        await eve.call("topic.join", **params)
+        await sleep(1)
+        await lists(ada, topic, {eve: greeting})
+    await restart(eve)
+    await has(eve, topic, "request", "held")
+    assert [one.join_requests[0].greeting for one in of_kind(ada, GroupJoinRequestEvent)] == [
+        "one",
+        "",
+        "ü" * 128,
+    ]
+
+
+@in_town
+async def test_a_decline_stands_until_a_personal_invitation(town):
+    ada, eve, topic, link = await club(town)
+    with pytest.raises(UnknownMember):
+        await decide(ada, "approve", topic, eve)
+    await apply(eve, link)
+    await lists(ada, topic, {eve: ""})
+    ada.events.clear()
+    await decide(ada, "decline", topic, eve)
+    assert of_kind(ada, GroupChangedEvent)
+    with pytest.raises(JoinDeclined):
+        await eve.call("group.wait", topic_id=topic)
+    assert (await first_finding(eve, topic), await members(eve, topic, "request")) == ("join_declined", None)
+    await eve.call("topic.leave", topic_id=topic)
+    await apply(eve, link)
+    await has(eve, topic, "standing", "declined")
+    with pytest.raises(UnknownMember):
+        await decide(ada, "approve", topic, eve)
+    await eve.call("topic.join", **await ada.invite(topic))
+    await has(eve, topic, "standing", "active")
+    assert await town.talk([(topic, [ada, eve])]) < 2
+
+
+@in_town
+async def test_who_is_approved_and_removed_unheard_is_removed_and_then_declined(town):
+    ada, eve, topic, link = await club(town)
+    await apply(eve, link)
+    await lists(ada, topic, {eve: ""})
+    await eve.quit()
+    await decide(ada, "approve", topic, eve)
+    await decide(ada, "remove", topic, eve)
+    await eve.start()
+    with pytest.raises(Removed):
+        await eve.call("group.wait", topic_id=topic)
+    assert "declined" not in [one.standing for one in of_kind(eve, GroupChangedEvent)]
+    await apply(eve, link)
+    await has(eve, topic, "standing", "declined")
+
+
+@in_town
+async def test_leaving_cancels_no_request_and_asking_again_needs_a_second_approval(town):
+    ada, eve, topic, link = await club(town)
+    await apply(eve, link, greeting="first")
+    await has(eve, topic, "request", "held")
+    await eve.call("topic.leave", topic_id=topic)
+    await sleep(30)
+    await decide(ada, "approve", topic, eve)
+    await sleep(30)
+    await apply(eve, link, greeting="second")
+    await lists(ada, topic, {eve: "second"})
+    await decide(ada, "approve", topic, eve)
+    await has(eve, topic, "standing", "active")
+    assert await members(eve, topic, "has_person_key")
+
+
+@in_town
+async def test_withdrawing_clears_the_list_and_lets_the_group_rest(town):
+    ada, eve, topic, link = await club(town)
+    await apply(eve, link)
+    await lists(ada, topic, {eve: ""})
+    assert membership(ada, topic).topic.quiet_from_ms == float("inf")
+    (request,) = await members(ada, topic, "join_requests")
+    await ada.call("group.withdraw", topic_id=topic, invitation_id=request["invitation_id"])
+    await lists(ada, topic, {})
+    await has(eve, topic, "standing", "withdrawn", patience_s=40)
+    assert membership(ada, topic).topic.quiet_from_ms < float("inf")
+    await apply(eve, await door(ada, topic))
+    await lists(ada, topic, {eve: ""})
+
+
+@in_town
+async def test_a_full_list_is_busy_and_keeps_no_guest_waiting_at_a_keeper_with_four_places(town, monkeypatch):
+    monkeypatch.setattr(holding, "MAX_APPLICATIONS", 4)
+    ada, guest, topic, _ = await club(town)
+    keeper, _ = await add_keeper(town, ada, topic)
+    link, invitation = await door(ada, topic), await ada.invite(topic)
+    await keeper.call("config.set", patch={"max_peers": 4})
+    await ada.quit()
+    crowd = [await start(town) for _ in range(5)]
+    for one in crowd:
+        await apply(one, link)
+        await sleep(1)
+    await sleep(2)
+    assert [await members(one, topic, "request") for one in crowd] == ["held"] * 4 + ["busy"]
+    assert (await first_finding(crowd[-1], topic), connected(keeper)) == ("requests_full", set())
+    await guest.call("topic.join", **invitation)
+    await sleep(1)
+    assert list(membership(keeper, topic)._exchange.knocks) == [bytes.fromhex(guest.id)]
+    await ada.start()
+    await has(guest, topic, "standing", "active")
+    await has(ada, topic, "join_requests_full", True)
+    await decide(ada, "decline", topic, crowd[0])
+    await has(crowd[-1], topic, "request", "held", patience_s=40)
+
+
+@in_town
+async def test_a_full_disk_answers_busy_until_the_request_is_saved(town, monkeypatch):
+    def fail(*_, **__):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    ada, eve, topic, link = await club(town)
+    await ada.quit()
+    await apply(eve, link)
+    assert await first_finding(eve, topic) == "request_unsent"
+    await sleep(11)
+    await ada.start()
+    with monkeypatch.context() as patch:
+        patch.setattr(profile, "write_private", fail)
+        await has(eve, topic, "request", "busy", patience_s=40)
+        await lists(ada, topic, {eve: ""})
+        assert saved(ada) == []
+    await has(eve, topic, "request", "held", patience_s=70)
+    assert saved(ada)
+    assert not ada.sidecar.node.profile.troubles
+
+
+@in_town
+async def test_a_damaged_file_is_replaced_when_the_applicant_asks_again(town):
+    ada, eve, topic, link = await club(town)
+    await apply(eve, link, greeting="hello")
+    await has(eve, topic, "request", "held")
+    await sleep(3)
+    await ada.quit()
+    (file,) = saved(ada)
+    data = file.read_bytes()
+    assert data.startswith(request_file.HEADER)
+    file.write_bytes(data[:-70] + bytes([data[-70] ^ 1]) + data[-69:])
+    await ada.start()
+    assert await members(ada, topic, "join_requests") == []
+    await lists(ada, topic, {eve: "hello"}, patience_s=40)
+
+
+@in_town
+async def test_an_applicant_finds_members_by_every_scheme_and_is_listed_by_none(town):
+    config = {"rendezvous": {"schemes": ["announce", "tracker"], "pkarr": True}}
+    ada, ben, eve = [await accounts.start(town, config) for _ in range(3)]
+    topic = await group(ada, "club", ben)
+    link = await door(ada, topic)
+    await sleep(1)
+    await ada.quit()
+    await ben.quit()
+    await apply(eve, link)
+    await sleep(30)
+    counters = eve.sidecar.node.rendezvous.counters
+    assert (counters.lookups > 0, counters.announces) == (True, 0)
+    assert eve.sidecar.node.rendezvous._nearby.tags() == ()
+    await ben.start()
+    await has(eve, topic, "request", "held", patience_s=60)
+    await sleep(5)
+    assert (eve.sidecar.node.rendezvous.disclosed(), connected(eve)) == ({}, set())
+    await ada.start()
+    await lists(ada, topic, {eve: ""}, patience_s=20)
+    await decide(ada, "approve", topic, eve)
+    await sleep(20)
+    assert eve.sidecar.node.rendezvous.counters.announces
+
+
+@in_town
+async def test_only_an_active_device_counts_as_having_answered_a_search(town):
+    ada, ben, eve = [await start(town) for _ in range(3)]
+    topic = await group(ada, "club", ben)
+    made = await ada.call("topic.invite", topic_id=topic)
+    await ada.call("group.withdraw", topic_id=topic, invitation_id=made["invitation_id"])
+    await apply(eve, made["invitation"])
+    await has(eve, topic, "standing", "withdrawn")
+    search = ada.sidecar.node.rendezvous.pkarr._searches[TopicId.from_hex(topic)]
+    assert connected(ada) == {ben.id, eve.id}
+    assert [search.has_shown(EndpointId.from_hex(one.id)) for one in (ben, eve)] == [True, False]
+    assert membership(ada, topic)._requests is None
+
+
+@in_town
+async def test_an_account_applies_with_one_device_and_the_others_follow(town):
+    ada, phone, laptop = [await accounts.start(town) for _ in range(3)]
+    await phone.call("account.create")
+    await accounts.link(phone, laptop)
+    topic, other = await group(ada, "club"), await group(ada, "other")
+
+    async def notes():
+        return {one["name"]: one["note"] for one in await accounts.get(phone, "rooms")}
+
+    for one in (topic, other):
+        await apply(phone, await door(ada, one))
+    await sleep(30)
+    await lists(ada, topic, {phone: ""})
+    assert "must approve" in (await notes())["club"]
+    await decide(ada, "decline", other, phone)
+    await decide(ada, "approve", topic, phone)
+    await accounts.sees(ada, topic, [ada], [phone, laptop])
+    await has(phone, other, "standing", "declined", patience_s=120)
+    assert "declined" in (await notes())["other"]
+    await lists(ada, other, {})
+
+
+def test_five_applicants_delay_no_guest():
+    assert run(applicants.story, 0, 5, 40).broken() == []
+
+
+# --- beside 0.8.0 ------------------------------------------------------------------------------------------
+
+
+@pytest.mark.long
+@in_town
+async def test_a_released_member_and_keeper_take_no_request_but_bring_the_approval(town):
+    old = released_program(released.TENTH)
+    ben, keeper = await start(town, program=old), await start(town, program=old)
+    ada, eve, topic, _ = await club(town, ben)
+    line = (await ada.call("topic.invite", topic_id=topic, role="keeper"))["invitation"]
+    await keeper.call("topic.join", invitation=line)
+    await has(keeper, topic, "standing", "active")
+    await sleep(1)
+    link = await door(ada, topic)
+    await sleep(1)
+    await ada.quit()
+    await apply(eve, link, bootstrap=[address(ben)])
+    await sleep(12)
+    assert (await members(eve, topic, "request"), connected(eve)) == ("unsent", set())
+    await ada.start()
+    await lists(ada, topic, {eve: ""}, patience_s=40)
+    await sleep(5)
+    await eve.quit()
+    await decide(ada, "approve", topic, eve)
+    await sleep(1)
+    await ada.quit()
+    await eve.start()
+    await has(eve, topic, "standing", "active")
+    assert await town.talk([(topic, [ben, eve])]) < 10
+
+
+@pytest.mark.long
+@in_town
+async def test_the_release_opens_the_profiles_of_an_applicant_and_an_admin(town):
+    async def run_as(laptop, program):
+        await laptop.quit()
+        laptop.program = program
+        await laptop.start()
+
+    old = (await start(town, program=released_program(released.TENTH))).program
+    ada, eve, topic, link = await club(town)
+    ours, fay = ada.program, await start(town)
+    for one in (eve, fay):
+        await apply(one, link, greeting="hello")
+    await lists(ada, topic, {eve: "hello", fay: "hello"})
+    for one in (ada, eve, fay):
+        await run_as(one, old)
+    await sleep(20)
+    assert [await members(one, topic, "standing") for one in (ada, eve)] == ["active", "waiting"]
+    invitation = await ada.invite(topic)
+    await ada.quit()
+    await fay.call("topic.join", **invitation)
+    assert json.loads((fay._profile / "groups.json").read_text())["topics"][0]["group"]["door_hex"]
+    ada.program = ours
+    await eve.quit()
+    await run_as(fay, ours)
+    await ada.start()
+    await has(fay, topic, "standing", "active", patience_s=20)
+    await lists(ada, topic, {eve: "hello"})
+    eve.program = ours
+    await eve.start()
+    await has(eve, topic, "request", "held")
