@@ -10,10 +10,12 @@ import pytest
 from kits import account_kit as accounts
 from kits.account_kit import group, members, restart
 from kits.door_kit import FIXED_PORT, add_keeper, apply, connected, decide, door, has, lists, start
-from kukuri_sidecar.errors import JoinDeclined, Removed, UnknownMember
+from kukuri_sidecar.errors import InvalidConfig, JoinDeclined, Removed, UnknownMember
 from kukuri_sidecar.events import GroupChangedEvent, GroupJoinRequestEvent, PeerStateEvent
+from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.groups import request_file
 from kukuri_sidecar.node.servers import kept_rooms
+from kukuri_sidecar.node.servers.keeper import invited
 from kukuri_sidecar.node.storage import profile
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.proto.group import holding
@@ -173,6 +175,36 @@ async def test_an_enrolled_keeper_holds_requests_until_the_group_is_deleted(town
     kept_rooms.delete(served.laptop._profile, TopicId.from_hex(topic))
     await ada.call("topic.leave", topic_id=topic)
     assert saved(served.laptop) == saved(ada) == []
+
+
+@in_town
+async def test_a_keeper_refuses_to_apply(town):
+    *_, link = await club(town)
+    with pytest.raises(InvalidConfig, match="ask for membership"):
+        invited("line 1", link)
+
+
+@in_town
+async def test_sealed_profiles_hide_the_greeting_and_a_restored_admin_is_asked_again(town):
+    ada, eve, topic, link = await club(town)
+    for one in (ada, eve):
+        one.options = {"storage_key": bytes(range(32))}
+        await restart(one)
+    await apply(eve, link, greeting="a secret greeting")
+    await has(eve, topic, "request", "held")
+    files = [file for one in (ada, eve) for file in one._profile.iterdir() if file.is_file()]
+    assert [file.name for file in files if b"a secret" in file.read_bytes()] == []
+    await restart(ada)
+    await lists(ada, topic, {eve: "a secret greeting"}, patience_s=1)
+    ada.wipe()
+    await ada.call(
+        "profile.backup", path=str(path := town.new_folder() / "backup"), password="a long password"
+    )
+    await ada.kill()
+    restore(path, ada._profile, "a long password", lambda *_: None)
+    assert saved(ada) == []
+    await ada.start()
+    await lists(ada, topic, {eve: "a secret greeting"}, patience_s=90)
 
 
 @in_town

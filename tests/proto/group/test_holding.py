@@ -106,6 +106,9 @@ def test_flooded_groups_take_only_the_shared_places(monkeypatch):
     admins[0].approve(next(iter(holders[0].held.values())))
     assert len(holders[0].held) == OWN_PLACES + 1
     assert [ask(holders[2], admins[2]) for _ in range(2)] == ["held", "busy"]
+    entries, holders[0] = holders[0].entries(), Holder(admins[0], shared)
+    holders[0].restore(entries)
+    assert (holders[0].entries(), shared.taken) == (entries, 3)
     for holder in holders:
         holder.clear()
     assert shared.taken == 0

@@ -39,6 +39,7 @@ MEMBERS_INVITATION = (
 # Key: the role of a group's invitation that a keeper refuses. Value: what people know it as.
 _NOT_FOR_KEEPERS = {
     "member": "a member's invitation",
+    "applicant": "an invitation to ask for membership",
     "device": "a link for a person's device",
     "person": "a person's exported key",
 }

@@ -26,13 +26,21 @@ if TYPE_CHECKING:
 MAX_APPLICATIONS = 256  # One call declines them all.
 MAX_VERSIONS = 8  # of one device's request, as each is passed to everybody and makes an event
 # A group always has its own places. Its further requests take those that all groups of the node share.
-OWN_PLACES, MAX_SHARED_PLACES = 8, 8_192
+OWN_PLACES = 8
+MAX_SHARED_PLACES = 8_192
 
 
 class SharedPlaces(Struct):
     """How many of them the groups of one node have taken."""
 
     taken: int = 0
+    by_group: dict[bytes, int] = field(default_factory=dict)
+
+    def note(self, group_id: bytes, count: int) -> None:
+        """Replace a group's count, so that a join that fails after loading it does not count twice."""
+        self.taken += count - self.by_group.pop(group_id, 0)
+        if count:
+            self.by_group[group_id] = count
 
 
 class _Passed(Struct):
@@ -49,7 +57,7 @@ class Holder:
         self.changes = 0  # Grows whenever ``held`` changes.
         self.has_disk = self.is_disk_failing = False
         self.saved: dict[bytes, Application] = {}
-        self._group, self._shared, self._borrowed = group, shared or SharedPlaces(), 0
+        self._group, self._shared = group, shared or SharedPlaces()
         self._held: dict[bytes, Application] = {}
         self._versions: dict[bytes, int] = {}
         self._passed: dict[EndpointId, _Passed] = {}
@@ -87,7 +95,8 @@ class Holder:
         """Take what ``entries`` returned in an earlier run, without checking its signatures again."""
         for one, versions in entries:
             self.saved[one.request.device] = one
-            if self._verdict(one) == "open" and not self.is_full:
+            # Another group may have taken shared places while this one was loading, and must not evict it.
+            if self._verdict(one) == "open" and len(self._held) < MAX_APPLICATIONS:
                 self._put(one, versions)
 
     def clear(self) -> None:
@@ -176,7 +185,5 @@ class Holder:
             self._changed()
 
     def _changed(self) -> None:
-        borrowed = max(0, len(self._held) - OWN_PLACES)
-        self._shared.taken += borrowed - self._borrowed
-        self._borrowed = borrowed
+        self._shared.note(self._group.log.group_id, max(0, len(self._held) - OWN_PLACES))
         self.changes += 1
