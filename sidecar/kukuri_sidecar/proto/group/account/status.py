@@ -73,6 +73,10 @@ NOBODY = Note(
     "awaits_member",
     "no member has let this device in yet: one must be online, and a group without any needs a backup",
 )
+AWAITS_APPROVAL = Note(
+    "awaits_approval", "an admin must approve this device's request: the account's other devices then follow"
+)
+DECLINED = Note("join_declined", "an admin has declined this device's request: ask for a personal invitation")
 UNREACHED = Note(
     "removal_unreached",
     "a removed device may still be in this group: unlock the account and enter the group to remove it",
@@ -167,6 +171,10 @@ def _room_note(survey: Survey, room: bytes) -> Note | None:
     if group := survey.groups.get(room):
         if has_removed(group, survey.own_id) and not group.lent_request:
             return INVITED_AGAIN if survey.is_member and survey.later_keys(room) else SHUT_OUT
+        if group.standing == "declined":
+            return DECLINED
+        if group.standing == "waiting" and group.own_application():
+            return AWAITS_APPROVAL
         if survey.is_member and removing.targets(survey, group):
             return UNFINISHED
         if survey.is_split(room):
