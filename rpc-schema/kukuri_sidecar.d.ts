@@ -1241,6 +1241,10 @@ export interface GroupMembersResult {
   join_requests: Array<JoinRequest>;
   /** true: this node waits for an admin's decision. */
   awaits_approval: boolean;
+  /** For an admin. true: further requests are turned away until some are decided. */
+  join_requests_full: boolean;
+  /** While `awaits_approval`. `unsent`: nobody has answered since the start. `held`: one has the request. `busy`: those that were asked have no room. The node keeps asking. */
+  request: "busy" | "held" | "unsent" | null;
 }
 
 /** Params of the methods that need only the group. */
@@ -1432,6 +1436,8 @@ export interface HistoryMessage {
   edited?: string | null;
   /** Only with `folded`: the 32 most frequent emojis and your own, by count. */
   reactions?: Array<Reaction>;
+  /** Only with `with_hidden`: true if an admin has hidden it. */
+  hidden?: boolean;
 }
 
 /** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. */
@@ -2986,6 +2992,8 @@ export interface TopicHistoryParams {
   after?: string | null;
   /** Id of a stored or retracted message, whose place is to be the middle of the page. Default: null. */
   around?: string | null;
+  /** true: include the messages that a group's admin has hidden, and mark them. It cannot be combined with `search` or `folded`. Default: false. */
+  with_hidden?: boolean;
 }
 
 /** One page of messages, newest first. */

@@ -1150,6 +1150,10 @@ class GroupMembersResult(TypedDict, total=False):
     """For an admin: who asks to get in."""
     awaits_approval: Required[bool]
     """true: this node waits for an admin's decision."""
+    join_requests_full: Required[bool]
+    """For an admin. true: further requests are turned away until some are decided."""
+    request: Required[Literal["busy", "held", "unsent"] | None]
+    """While `awaits_approval`. `unsent`: nobody has answered since the start. `held`: one has the request. `busy`: those that were asked have no room. The node keeps asking."""
 
 class GroupParams(TypedDict, total=False):
     """Params of the methods that need only the group."""
@@ -1324,6 +1328,8 @@ class HistoryMessage(TypedDict, total=False):
     """Only with `folded`: the id of the edit that the payload includes; null: there is none."""
     reactions: list[Reaction]
     """Only with `folded`: the 32 most frequent emojis and your own, by count."""
+    hidden: bool
+    """Only with `with_hidden`: true if an admin has hidden it."""
 
 class HistoryParams(TypedDict, total=False):
     """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept."""
@@ -2757,6 +2763,8 @@ class TopicHistoryParams(_TopicHistoryParams, total=False):
     """`after` of a page, to get the next newer one."""
     around: str | None
     """Id of a stored or retracted message, whose place is to be the middle of the page."""
+    with_hidden: bool
+    """true: include the messages that a group's admin has hidden, and mark them. It cannot be combined with `search` or `folded`."""
 
 class TopicHistoryResult(TypedDict, total=False):
     """One page of messages, newest first."""
