@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import anyio
 
@@ -14,31 +13,59 @@ from kukuri_sidecar.errors import UnknownMember
 from kukuri_sidecar.events import GroupChangedEvent, GroupJoinRequestEvent, JoinRequest
 from kukuri_sidecar.node.groups import request_file
 from kukuri_sidecar.node.groups.applicant import Applicant
-from kukuri_sidecar.node.groups.names import requests_name
+from kukuri_sidecar.node.groups.names import log_name, requests_name
+from kukuri_sidecar.node.history.history import History
+from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.node.topics.joining import Joining
+from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.group.applications import greeting_of
 from kukuri_sidecar.proto.group.asking import with_greeting
 from kukuri_sidecar.proto.group.exchange import Exchange
+from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.holding import Holder, SharedPlaces
+from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import Application
 from kukuri_sidecar.wire.ids import EndpointId
-
-if TYPE_CHECKING:
-    from kukuri_sidecar.node.groups.membership import Membership, Owner
 
 RETRY_S = 5.0  # A failing disk is tried again at this interval.
 NO_REQUEST = "this device has no open request: see join_requests of group.members"
 
 
-class JoinRequests:
-    """``wake`` has the membership poll its exchange, and then call ``follow_own`` and ``follow_others``."""
+class Member(Protocol):
+    """What ``membership.Membership`` provides."""
 
-    def __init__(
-        self, membership: Membership, service: Owner, exchange: Exchange, wake: Callable[[], None]
-    ) -> None:
+    group: Group
+    topic: Topic
+
+    @property
+    def is_log_saved(self) -> bool:
+        """Whether the disk has all records."""
+
+    def use_keys(self, keys: GroupKeys) -> None:
+        """Replace the keys."""
+
+    def greet(self, peer: EndpointId) -> None:
+        """Begin the exchange with a connected peer anew."""
+
+    def wake(self) -> None:
+        """Soon poll the exchange, and call ``follow_own`` and ``follow_others``."""
+
+
+class Node(Protocol):
+    """What ``service.Groups`` provides."""
+
+    peers: PeerPool
+    history: History
+    shared_places: SharedPlaces | None
+
+
+class JoinRequests:
+    """Only a group with an invitation that needs approval has one."""
+
+    def __init__(self, membership: Member, service: Node, exchange: Exchange) -> None:
         self._membership, self._group, self._topic = membership, membership.group, membership.topic
-        self._exchange, self._wake, self._peers = exchange, wake, service.peers
+        self._exchange, self._wake, self._peers = exchange, membership.wake, service.peers
         self._profile, self._writer = service.history.disk.profile, service.history.disk.writer
         self._name = requests_name(self._topic.topic_id)
         service.shared_places = service.shared_places or SharedPlaces()
@@ -170,12 +197,12 @@ class JoinRequests:
         return self.holder.changes if is_wanted else 0, is_wanted
 
     def _save(self) -> None:
-        holder, access, version = self.holder, self._membership.access, self._version()
+        holder, version = self.holder, self._version()
         if not self._profile or self._is_released or version == self._written:
             return
         # A request must stay in the file until the log's file has the decision on it.
-        if access.saved < len(self._group.log.entries):
-            if access.trouble and not holder.is_disk_failing:
+        if not self._membership.is_log_saved:
+            if self._profile.troubles.get(log_name(self._topic.topic_id)) and not holder.is_disk_failing:
                 self._answer_again(is_failing=True)
         elif anyio.current_time() >= self._save_at:
             entries = holder.entries() if version[1] else []
