@@ -33,7 +33,8 @@ from kukuri_client.rooms.account import (
 )
 from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.diagnosis import Diagnosis, Finding
-from kukuri_client.rooms.group import Doubt, Invitation, Late, Person
+from kukuri_client.rooms.group import Doubt, Invitation, JoinRequest, Late, Person
+from kukuri_client.rooms.notes import Note, Noted
 from kukuri_client.rooms.settings import Settings
 from kukuri_client.rooms.streams import Caller, StreamFailure
 from kukuri_client.rooms.values import (
@@ -76,6 +77,7 @@ __all__ = [
     "Gap",
     "Invalid",
     "Invitation",
+    "JoinRequest",
     "KeptSidecar",
     "Kukuri",
     "Late",
@@ -83,6 +85,8 @@ __all__ = [
     "Message",
     "Messages",
     "NodeSubscription",
+    "Note",
+    "Noted",
     "Notifications",
     "Page",
     "Person",

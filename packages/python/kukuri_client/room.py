@@ -3,20 +3,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Literal, Protocol, TypeVar, overload
 
 from kukuri_client.rooms.base import RoomBase
 from kukuri_client.rooms.diagnosis import Diagnosis
 from kukuri_client.rooms.group import Invitation, Person
 from kukuri_client.rooms.node import NodeState
+from kukuri_client.rooms.notes import Noted
 from kukuri_client.rooms.queries import (
     LEFT_OUT,
     NOT_PRIVATE,
     Senders,
     Where,
     WithPerson,
+    explaining_older,
     filters_of,
+    flag,
     mark_of,
     mark_params_of,
 )
@@ -65,7 +68,10 @@ class Room(RoomBase):
         self._node._run(self._state.names.set_name(name))
 
     def name_of(self, person: str) -> str | None:
-        """Return a person's stored name, also after a removal. Outside a group, pass a member's id."""
+        """Return a person's stored name, also after a removal, unless ``hidden``.
+
+        Outside a group, pass a member's id.
+        """
         return self._node._run(self._state.names.name_of(person))
 
     def rename(self, name: str | None) -> None:
@@ -185,6 +191,7 @@ class Room(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        with_hidden: bool = False,
     ) -> Page:
         """Return the newest stored messages, those before or after a page, or those around a message's id.
 
@@ -193,10 +200,12 @@ class Room(RoomBase):
         ``from_`` and ``not_from`` list devices or persons, and ``unread`` names a mark of ``mark_read``.
         ``folded`` leaves out edits and reactions, and applies them to their messages.
         ``muted`` is like ``not_from``, but their reactions are not applied either.
+        ``with_hidden`` adds the messages of ``hidden`` persons, marked. Not with ``search`` or ``folded``.
         """
         filters = filters_of(
             where, search, search_fields, with_person, from_, not_from, folded, unread, muted
         )
+        filters |= flag("with_hidden", with_hidden)
         return self._node._run(self._state.history(limit, filters, before=before, after=after, around=around))
 
     @overload
@@ -422,18 +431,39 @@ class Room(RoomBase):
         """
         return self._node._run(self._state.fetch(file, path, overwrite, on_progress, wait))
 
-    def invite(self, role: str = "member", *, uses: int | None = None, expires_s: float | None = None) -> str:
+    @overload
+    def invite(self, *, approval: Literal[True]) -> Noted: ...
+
+    @overload
+    def invite(
+        self,
+        role: str = "member",
+        *,
+        uses: int | None = None,
+        expires_s: float | None = None,
+        approval: bool = False,
+    ) -> str: ...
+
+    def invite(
+        self,
+        role: str = "member",
+        *,
+        uses: int | None = None,
+        expires_s: float | None = None,
+        approval: bool = False,
+    ) -> str:
         """Return a string for ``join``. That of a private room is a secret.
 
         That of a group admits ``uses`` times, by default once, and for ``expires_s``, by default 7 days.
+        With ``approval`` it only lets people ask the admins, and may be published. Show its ``notes``.
         """
-        return self._node._run(self._state.group.invite(role, uses, expires_s))
+        return self._node._run(self._state.group.invite(role, uses, expires_s, approval=approval))
 
     def admitted(self, *, timeout_s: float = 60.0) -> None:
         """Wait until a member has let this node into the group. In other rooms, return at once.
 
         Raises RpcError: ``invitation_used``, ``invitation_expired``, ``invitation_withdrawn``, ``removed``,
-        or at the time-out ``not_admitted``.
+        ``join_declined``, or at the time-out ``not_admitted``.
         """
         self._node._run(self._state.group.admitted(timeout_s))
 
@@ -448,27 +478,52 @@ class Room(RoomBase):
         """Return a group's invitations and links, whoever has made them."""
         return self._node._run(self._state.group.invitations())
 
-    def withdraw(self, invitation_id: str) -> str | None:
+    def withdraw(self, invitation_id: str) -> Noted | None:
         """Withdraw one of ``invitations``. Return a warning in English, or None."""
         return self._node._run(self._state.group.withdraw(invitation_id))
 
-    def remove(self, whom: str, *, device_only: bool = False) -> str | None:
+    def remove(self, whom: str, *, device_only: bool = False, hide_messages: bool = False) -> Noted | None:
         """Remove a keeper, or a person by its id or that of a device. Return a warning in English, or None.
 
-        With ``device_only``, the person's other devices stay.
+        With ``device_only``, the person's other devices stay. ``hide_messages`` also hides all that the
+        person wrote, even after an earlier removal.
         """
-        return self._node._run(self._state.group.remove(whom, device_only))
+        return self._node._run(self._state.group.remove(whom, device_only, hide_messages))
 
-    def preview_remove(self, whom: str, *, device_only: bool = False) -> str | None:
+    def preview_remove(
+        self, whom: str, *, device_only: bool = False, hide_messages: bool = False
+    ) -> Noted | None:
         """Return the warning that ``remove`` would give, and change nothing."""
-        steps = self._state.group.preview("group.remove", endpoint_id=whom, device_only=device_only)
+        params = {"endpoint_id": whom, "device_only": device_only, **flag("hide_messages", hide_messages)}
+        steps = self._state.group.preview("group.remove", **params)
+        return self._node._run(explaining_older(steps) if hide_messages else steps)
+
+    def unhide(self, whom: str) -> Noted | None:
+        """Show the messages of one of ``hidden`` again, who stays removed. Return a warning, or None."""
+        return self._node._run(self._state.group.moderate("group.unhide", endpoint_id=whom))
+
+    def set_read_only(self, whom: str, read_only: bool = True) -> Noted | None:
+        """Forbid or allow a person to write. An old or modified app can still write."""
+        steps = self._state.group.moderate("group.set_read_only", endpoint_id=whom, read_only=read_only)
         return self._node._run(steps)
 
-    def confirm(self, whom: str) -> str | None:
+    def set_admins_only(self, admins_only: bool = True) -> Noted | None:
+        """Let only admins post, or everybody again. An old or modified app can still post."""
+        return self._node._run(self._state.group.moderate("group.set_admins_only", admins_only=admins_only))
+
+    def approve(self, device_id: str) -> Noted | None:
+        """Let one of ``join_requests`` in. Return a warning in English, or None."""
+        return self._node._run(self._state.group.moderate("group.approve", endpoint_id=device_id))
+
+    def decline(self, device_ids: str | Iterable[str]) -> Noted | None:
+        """Turn down one of ``join_requests``, or up to 256 at the cost of one. Return a warning, or None."""
+        return self._node._run(self._state.group.decline(device_ids))
+
+    def confirm(self, whom: str) -> Noted | None:
         """Bring back one of ``in_doubt``. Return a warning in English, or None."""
         return self._node._run(self._state.group.confirm(whom))
 
-    def enrol(self) -> str | None:
+    def enrol(self) -> Noted | None:
         """Get this group one of the configuration's ``keepers``, later. Return a warning, or None."""
         return self._node._run(self._state.group.enrol())
 
@@ -476,14 +531,14 @@ class Room(RoomBase):
         """Write back the values that late writes have replaced. Return the numbers restored and skipped."""
         return self._node._run(self._state.group.revert(whom))
 
-    def set_role(self, whom: str, role: Literal["admin", "member"]) -> str | None:
+    def set_role(self, whom: str, role: Literal["admin", "member"]) -> Noted | None:
         """Change the role of a person, given by its id or that of a device. Return a warning, or None.
 
         Only the owner can.
         """
         return self._node._run(self._state.group.set_role(whom, role))
 
-    def preview_set_role(self, whom: str, role: Literal["admin", "member"]) -> str | None:
+    def preview_set_role(self, whom: str, role: Literal["admin", "member"]) -> Noted | None:
         """Return the warning that ``set_role`` would give, and change nothing."""
         return self._node._run(self._state.group.preview("group.set_role", endpoint_id=whom, role=role))
 
@@ -494,7 +549,7 @@ class Room(RoomBase):
         """
         return self._node._run(self._state.group.export_key(forget))
 
-    def leave(self, *, remove_files: bool = False) -> str | None:
+    def leave(self, *, remove_files: bool = False) -> Noted | None:
         """Leave for good and delete the history, with ``remove_files`` also the files in the store.
 
         This device then stops being a member of a group. To keep the history, close the node instead.
@@ -502,7 +557,7 @@ class Room(RoomBase):
         """
         return self._node._run(self._node._state.leave(self._state, remove_files))
 
-    def preview_leave(self) -> str | None:
+    def preview_leave(self) -> Noted | None:
         """Return the warning that ``leave`` would give as far as it is known now, and change nothing."""
         return self._node._run(self._state.preview_leave())
 

@@ -7,8 +7,8 @@ from typing import Any, Literal
 
 from kukuri_client.aio.state import AsyncState, _Node
 from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval, removal_of
+from kukuri_client.rooms.notes import Noted, log_warning, warning_of
 from kukuri_client.rooms.room import Listener
-from kukuri_client.rooms.state import LOG
 
 
 class AsyncAccount:
@@ -26,8 +26,7 @@ class AsyncAccount:
     async def create(self, *, private_messages: bool = True, name: str | None = None) -> str:
         """Make an account with this device's groups, and return its recovery secret, which nobody stores."""
         told = await self._change("create", private_messages=private_messages, name=name)
-        if told["note"]:
-            LOG.warning("%s", told["note"])
+        log_warning(warning_of(told))
         return str(told["recovery"])
 
     async def unlock(self, recovery: str) -> None:
@@ -78,17 +77,15 @@ class AsyncAccount:
         """Let a ``held`` device get groups again."""
         await self._change("add", endpoint_id=device_id)
 
-    async def leave(self) -> str | None:
+    async def leave(self) -> Noted | None:
         """Leave the account and keep the groups. Returns a warning in English, or None."""
-        note: str | None = (await self._change("leave")).get("note")
-        if note:
-            LOG.warning("%s", note)
+        note = warning_of(await self._change("leave"))
+        log_warning(note)
         return note
 
-    async def preview_leave(self) -> str | None:
+    async def preview_leave(self) -> Noted | None:
         """Return the warning that ``leave`` would give, and change nothing."""
-        note: str | None = (await self._node._run(self._state.preview("leave"))).get("note")
-        return note
+        return warning_of(await self._node._run(self._state.preview("leave")))
 
     async def set_name(self, name: str | None) -> None:
         """Name the person in all groups with ``names``, except where they have a different name."""

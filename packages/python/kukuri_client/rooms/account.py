@@ -5,12 +5,13 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal, Protocol
 
 from kukuri_client.errors import RpcError, SidecarExit, needs_dry_run
 from kukuri_client.rooms.checks import Checks
 from kukuri_client.rooms.lasting_names import LastingNames, checked_name, name_entry, name_in
+from kukuri_client.rooms.notes import Note, notes_of
 from kukuri_client.rooms.room import Listener
 from kukuri_client.rooms.state import NAME_KEY, SharedMap
 from kukuri_client.rooms.state import Node as MapNode
@@ -46,6 +47,7 @@ class AccountRoom:
     left_by: list[str]
     recoverable: bool
     note: str | None
+    notes: list[Note] = field(default_factory=list, compare=False)
 
 
 @dataclass(frozen=True)
@@ -59,6 +61,7 @@ class AccountInfo:
     devices: list[AccountDevice]
     keepers: list[str]
     rooms: list[AccountRoom]
+    notes: list[Note] = field(default_factory=list, compare=False)
 
 
 @dataclass(frozen=True)
@@ -72,6 +75,7 @@ class DeviceRemoval:
     """Groups of which the device may hold more than this one."""
     note: str | None = None
     """Warnings in English, each with the groups that it concerns."""
+    notes: list[Note] = field(default_factory=list, compare=False)
 
 
 @dataclass(frozen=True)
@@ -95,6 +99,7 @@ class DeviceFetch:
     incomplete: list[str]
     note: str | None
     unreadable: list[UnreadableFile] = field(default_factory=list)  # of groups that lack nothing else
+    notes: list[Note] = field(default_factory=list, compare=False)
 
 
 @dataclass(frozen=True)
@@ -184,7 +189,7 @@ class AccountState:
             UnreadableFile(one["topic_id"], one["ticket"], one["name"], one["rest"])
             for one in told.get("unreadable", ())  # Version 0.7.0 names no files.
         ]
-        return DeviceFetch(told["fetched"], told["incomplete"], told["note"], unreadable)
+        return DeviceFetch(told["fetched"], told["incomplete"], told["note"], unreadable, notes_of(told))
 
     def fetching(self, event: Json) -> None:
         """Take an event ``account.fetching``."""
@@ -245,7 +250,12 @@ class AccountState:
 def removal_of(told: Json) -> DeviceRemoval:
     """Read a result of ``account.remove``."""
     return DeviceRemoval(
-        told["exposed"], told["pending"], told["unknown"], told["incomplete"], told.get("note")
+        told["exposed"],
+        told["pending"],
+        told["unknown"],
+        told["incomplete"],
+        told.get("note"),
+        notes_of(told),
     )
 
 
@@ -270,7 +280,14 @@ def _info_of(told: Json, name: str | None, own_id: str) -> AccountInfo:
         for one in told["devices"]
     ]
     fields = ("topic_id", "name", "person", "status", "left_by", "recoverable", "note")
-    rooms = [AccountRoom(*map(one.get, fields)) for one in told["rooms"]]
+    rooms = [replace(AccountRoom(*map(one.get, fields)), notes=notes_of(one)) for one in told["rooms"]]
     return AccountInfo(
-        told["standing"], told["unlocked"], name, told.get("note"), devices, told["keepers"], rooms
+        told["standing"],
+        told["unlocked"],
+        name,
+        told.get("note"),
+        devices,
+        told["keepers"],
+        rooms,
+        notes_of(told),
     )

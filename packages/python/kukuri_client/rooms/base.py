@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from kukuri_client.rooms.group import Doubt, DoubtReason, Person, Role, Standing
+from kukuri_client.rooms.group import Doubt, DoubtReason, JoinRequest, Person, RequestState, Role, Standing
+from kukuri_client.rooms.notes import Note, Noted
 from kukuri_client.rooms.room import RoomState
 from kukuri_client.rooms.settings import Settings
 from kukuri_client.rooms.values import Member
@@ -53,9 +54,14 @@ class RoomBase:
         return self._state.me
 
     @property
-    def note(self) -> str | None:
+    def note(self) -> Noted | None:
         """What the sidecar has warned of at the last join, in English. The logger ``kukuri`` gets it once."""
         return self._state.note
+
+    @property
+    def notes(self) -> list[Note]:
+        """The items of ``note``."""
+        return list(self._state.note.notes) if self._state.note else []
 
     @property
     def members(self) -> list[Member]:
@@ -96,6 +102,36 @@ class RoomBase:
     def in_doubt(self) -> list[Doubt]:
         """Who waits for an admin's decision."""
         return self._state.group.view.in_doubt
+
+    @property
+    def join_requests(self) -> list[JoinRequest]:
+        """For an admin: who asks to get in, until ``approve`` or ``decline``."""
+        return list(self._state.group.view.join_requests)
+
+    @property
+    def join_requests_full(self) -> bool:
+        """For an admin: whether further requests are turned away until some are decided."""
+        return self._state.group.view.join_requests_full
+
+    @property
+    def awaits_approval(self) -> bool:
+        """Whether this node waits for an admin's decision."""
+        return self._state.group.view.awaits_approval
+
+    @property
+    def request_state(self) -> RequestState | None:
+        """While ``awaits_approval``: ``unsent``, ``held`` by a member or keeper, or refused as ``busy``."""
+        return self._state.group.view.request
+
+    @property
+    def admins_only(self) -> bool:
+        """Whether only admins can post, edit and write shared keys."""
+        return self._state.group.view.admins_only
+
+    @property
+    def hidden(self) -> list[str]:
+        """The persons whose messages are hidden."""
+        return list(self._state.group.view.hidden)
 
     @property
     def away(self) -> list[Person]:

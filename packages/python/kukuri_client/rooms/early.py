@@ -48,6 +48,8 @@ class Early:
         self._others: deque[Kept] = deque()
         self._other_bytes = 0
         self._numbers = count()
+        self._ids: set[str] = set()  # of the permanent messages that are held
+        self._retracted_at: dict[str, int] = {}  # for such an id: the copies with lower numbers are void
 
     def keep(self, message: Message, is_stored: bool, is_permanent: bool) -> None:
         """Take the next message."""
@@ -56,6 +58,7 @@ class Early:
             self.left += 1
         elif is_permanent:
             self._permanent.append(kept)
+            self._ids.add(message.id)
             self._shared.add(self, cost_of(message))
         else:
             self._others.append(kept)
@@ -66,9 +69,15 @@ class Early:
             self.dropped += 1
             self.dropped_unstored += not was_stored
 
+    def drop(self, message_id: str) -> None:
+        """Leave out what is held of a message, but not what comes after an unhiding."""
+        if message_id in self._ids:
+            self._retracted_at[message_id] = next(self._numbers)
+
     def give_way(self) -> None:
         """Leave the permanent messages to the history."""
         self.left, self._permanent = len(self._permanent), []
+        self._ids, self._retracted_at = set(), {}
 
     def end(self) -> None:
         """Free the room's share, as it gets no more messages."""
@@ -77,7 +86,8 @@ class Early:
     def take(self, retracted: Container[str]) -> list[Kept]:
         """Return what is held, in order. Like the history, it leaves out the edits of what is retracted."""
         self.end()
-        permanent = (one for one in self._permanent if not _is_orphan(one[1].data, retracted))
+        held = (one for one in self._permanent if one[0] >= self._retracted_at.get(one[1].id, 0))
+        permanent = (one for one in held if not _is_orphan(one[1].data, retracted))
         return sorted([*permanent, *self._others])
 
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal, Protocol
 
 from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, is_unknown, needs_dry_run
+from kukuri_client.rooms.notes import Noted, noted, warning_of
+from kukuri_client.rooms.queries import SCAN_S, explaining_older, flag
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.session import TIMEOUT_S, Json
 
@@ -20,9 +22,13 @@ _NOT_ADMITTED = {
     "message": "no member has let this device in yet: one must be online",
     "data": {"kind": "not_admitted", "retryable": True},
 }
+_NOT_APPROVED = {**_NOT_ADMITTED, "message": "no admin has decided on the request to join yet"}
 
 Role = Literal["owner", "admin", "member"]
-Standing = Literal["waiting", "active", "removed", "expired", "used", "withdrawn", "full", "in_doubt"]
+Standing = Literal[
+    "waiting", "active", "removed", "expired", "used", "withdrawn", "full", "in_doubt", "declined"
+]
+RequestState = Literal["unsent", "held", "busy"]
 DoubtReason = Literal[
     "invitation_withdrawn", "inviter_removed", "admitter_removed", "remover_removed", "removed_meanwhile"
 ]
@@ -40,6 +46,8 @@ class Person:
     """Its invitation or link was used more often than allowed: an admin should check who has joined."""
     name: str | None = None
     """With the option ``names``: what the person has given to ``set_name``."""
+    read_only: bool = False
+    """An admin has forbidden the person to write."""
 
 
 @dataclass(frozen=True)
@@ -59,6 +67,18 @@ class Invitation:
     state: Literal["open", "used", "expired", "withdrawn"]
     heard: bool | None = None
     """Another device or a keeper has heard of it. None: the sidecar is too old to tell."""
+    approval: bool = False
+    """It only lets people ask the admins, and never runs out."""
+
+
+@dataclass(frozen=True)
+class JoinRequest:
+    """The device ``id`` asks to get in, until ``approve`` or ``decline``."""
+
+    id: str
+    greeting: str
+    """A stranger's own words, which prove nothing. Show them only as plain text."""
+    invitation_id: str
 
 
 @dataclass(frozen=True)
@@ -105,6 +125,12 @@ class View:
     is_last_admin: bool = False
     pending_handovers: list[str] = field(default_factory=list)
     away: list[Person] = field(default_factory=list)
+    admins_only: bool = False
+    hidden: list[str] = field(default_factory=list)
+    join_requests: list[JoinRequest] = field(default_factory=list)
+    join_requests_full: bool = False
+    awaits_approval: bool = False
+    request: RequestState | None = None
 
 
 class Room(Protocol):
@@ -159,17 +185,24 @@ class Group:
             except (SidecarExit, TimeoutError):
                 pass  # The next process goes on waiting.
             if time.monotonic() >= end:
-                raise RpcError("group.wait", _NOT_ADMITTED)
+                raise RpcError("group.wait", _NOT_APPROVED if self.view.awaits_approval else _NOT_ADMITTED)
 
     def invite(
-        self, role: str, uses: int | None, expires_s: float | None, private_messages: bool = False
+        self,
+        role: str,
+        uses: int | None,
+        expires_s: float | None,
+        private_messages: bool = False,
+        approval: bool = False,
     ) -> Steps[str]:
         """Return an invitation or a link."""
         terms = {"uses": uses, "expires_in_ms": None if expires_s is None else math.ceil(1000 * expires_s)}
         terms["private_messages"] = private_messages or None
         # An older sidecar refuses params that it does not know, even as null.
         given = {name: value for name, value in terms.items() if value is not None}
-        return str((yield from self._room.call("topic.invite", role=role, **given))["invitation"])
+        asking = self._room.call("topic.invite", role=role, **given, **flag("approval", approval))
+        told = yield from explaining_older(asking)
+        return noted(told["invitation"], told) if approval else str(told["invitation"])
 
     def invitations(self) -> Steps[list[Invitation]]:
         """List the invitations and links."""
@@ -179,41 +212,56 @@ class Group:
         while True:
             with _needs_groups():
                 page = yield from self._room.call("group.invitations", cursor=cursor)
-            found += [Invitation(*map(one.get, names)) for one in page["invitations"]]
+            found += [
+                replace(Invitation(*map(one.get, names)), approval=one.get("approval", False))
+                for one in page["invitations"]
+            ]
             if (cursor := page["cursor"]) is None:
                 return found
 
-    def withdraw(self, invitation_id: str) -> Steps[str | None]:
+    def withdraw(self, invitation_id: str) -> Steps[Noted | None]:
         """Withdraw an invitation, and return the sidecar's note."""
-        return (yield from self._change("group.withdraw", invitation_id=invitation_id)).get("note")
+        return warning_of((yield from self._change("group.withdraw", invitation_id=invitation_id)))
 
-    def remove(self, whom: str, device_only: bool) -> Steps[str | None]:
+    def remove(self, whom: str, device_only: bool, hide_messages: bool) -> Steps[Noted | None]:
         """Remove a person, a device or a keeper, and return the sidecar's note."""
-        told = yield from self._change("group.remove", endpoint_id=whom, device_only=device_only)
-        return told.get("note")
+        params = {"endpoint_id": whom, "device_only": device_only, **flag("hide_messages", hide_messages)}
+        if hide_messages:
+            return (yield from self.moderate("group.remove", **params))
+        return warning_of((yield from self._change("group.remove", **params)))
 
-    def confirm(self, whom: str) -> Steps[str | None]:
+    def moderate(self, method: str, **params: object) -> Steps[Noted | None]:
+        """Make an admin's decision, which may have to sweep a person's messages, and return the note."""
+        return warning_of((yield from explaining_older(self._change(method, **params, timeout_s=SCAN_S))))
+
+    def decline(self, whom: str | Iterable[str]) -> Steps[Noted | None]:
+        """Decline requests with one record of the log."""
+        if ids := [whom] if isinstance(whom, str) else [*whom]:
+            return (yield from self.moderate("group.decline", endpoint_ids=ids))
+        return None
+
+    def confirm(self, whom: str) -> Steps[Noted | None]:
         """Bring back one of ``in_doubt``. Return a warning in English, or None."""
-        return (yield from self._change("group.confirm", endpoint_id=whom)).get("note")
+        return warning_of((yield from self._change("group.confirm", endpoint_id=whom)))
 
-    def enrol(self) -> Steps[str | None]:
+    def enrol(self) -> Steps[Noted | None]:
         """Ask for one of the configured keepers. Return a warning in English, or None."""
-        return (yield from self._change("group.enrol")).get("note")
+        return warning_of((yield from self._change("group.enrol")))
 
     def revert(self, whom: str) -> Steps[tuple[int, int]]:
         """Write back the values that late writes have replaced. Return the numbers restored and skipped."""
         told = yield from self._change("group.revert", endpoint_id=whom)
         return told["restored"], told["skipped"]
 
-    def set_role(self, whom: str, role: str) -> Steps[str | None]:
+    def set_role(self, whom: str, role: str) -> Steps[Noted | None]:
         """Make a person an admin or a member, and return the sidecar's note."""
-        return (yield from self._change("group.set_role", endpoint_id=whom, role=role)).get("note")
+        return warning_of((yield from self._change("group.set_role", endpoint_id=whom, role=role)))
 
-    def preview(self, method: str, **params: object) -> Steps[str | None]:
+    def preview(self, method: str, **params: object) -> Steps[Noted | None]:
         """Return the note of a dry run."""
         with _needs_groups(), needs_dry_run():
             told: Json = yield from self._room.call(method, **params, dry_run=True)
-        return told.get("note")
+        return warning_of(told)
 
     def export_key(self, forget: bool) -> Steps[str]:
         """Return the key of this node's person."""
@@ -228,7 +276,7 @@ class Group:
 
     def _read(self) -> Steps[None]:
         told = yield Call("group.members", {"topic_id": self._room.id})
-        people = [Person(one["person"], one["role"], one["devices"], one["excess"]) for one in told["people"]]
+        people = [_person_of(one) for one in told["people"]]
         names = ("endpoint_id", "person", "devices", "reason", "device_only", "confirmed")
         in_doubt = [Doubt(*(one[name] for name in names)) for one in told.get("in_doubt", ())]
         view = View(
@@ -242,12 +290,27 @@ class Group:
             in_doubt,
             told.get("is_last_admin", False),
             told.get("pending_handovers", []),
-            [Person(one["person"], one["role"], [], False) for one in told.get("away", ())],
+            [_person_of({**one, "devices": [], "excess": False}) for one in told.get("away", ())],
+            told.get("admins_only", False),
+            told.get("hidden", []),
+            [
+                JoinRequest(one["endpoint_id"], one["greeting"], one["invitation_id"])
+                for one in told.get("join_requests", ())
+            ],
+            told.get("join_requests_full", False),
+            told.get("awaits_approval", False),
+            told.get("request"),
         )
         if view != self.view:
             before, self.view = self.view, view
             self.last_person = view.person or self.last_person
             self._room.regroup(before)
+
+
+def _person_of(told: Json) -> Person:
+    return Person(
+        told["person"], told["role"], told["devices"], told["excess"], None, told.get("read_only", False)
+    )
 
 
 def create_group(name: str, *, keeper: bool) -> Steps[str]:

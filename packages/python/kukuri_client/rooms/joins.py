@@ -8,7 +8,7 @@ from kukuri_client.session import Json
 
 MAX_WAYS = 8
 MAX_PEERS = 64  # as many as `topic.join` takes
-NAMING = ("topic", "derive", "topic_id", "password", "key_hex", "invitation")
+NAMING = ("topic", "derive", "topic_id", "password", "key_hex", "invitation", "greeting")
 
 
 class Joins:
@@ -46,6 +46,10 @@ class Joins:
         return [{**way, **self._options, **changes} for way in self._ways]
 
     def _add_way(self, way: Json) -> None:
+        for known in self._ways:
+            if "invitation" in way and known.get("invitation") == way["invitation"]:
+                known.pop("greeting", None)  # Only the latest one counts.
+                known.update({name: way[name] for name in way.keys() & {"greeting"}})
         if way not in self._ways:
             self._ways.append(way)
         if len(self._ways) > MAX_WAYS:

@@ -48,14 +48,18 @@ class LastingNames:
     @property
     def people(self) -> list[Person]:
         """The group's people with their names."""
-        people = self._room.group.view.people
-        return [replace(one, name=self._names.get(_key_of(one.person))) for one in people]
+        view = self._room.group.view
+        return [
+            one if one.person in view.hidden else replace(one, name=self._names.get(_key_of(one.person)))
+            for one in view.people
+        ]
 
     def name_of(self, person: str) -> Steps[str | None]:
         """Read one person's name."""
         if not (isinstance(person, str) and re.fullmatch("[0-9a-f]{64}", person)):
             raise ValueError("name_of takes the id of a person, or outside a group that of a member")
-        return name_in((yield from self._room.shared.read(_key_of(person))))
+        name = name_in((yield from self._room.shared.read(_key_of(person))))
+        return None if person in self._room.group.view.hidden else name
 
     def set_name(self, name: str | None) -> Steps[None]:
         """Store the name of this node's person, whose id is known only once it is let in."""

@@ -99,6 +99,7 @@ class Loops:
         self._early: Early | None = Early(host.early_bound)  # until the first loop begins
         self._sent: dict[int | None, int] = {}  # the latest number of each own session
         self._retracted: dict[str, bool] = {}  # whether a listener was told, by id
+        self._has_retracted = False
         self._is_over = False
 
     @property
@@ -243,6 +244,7 @@ class Loops:
         if entry.get("kind") == "retraction":
             self._retract(entry)
         else:
+            self._note_return(entry)
             message = message_of(entry, self._host.id, self._position)
             is_permanent = entry.get("permanent", False)
             self._may_lose |= is_stored and not is_permanent
@@ -297,6 +299,7 @@ class Loops:
 
     def _hear_own(self, loop: Loop, entry: Json) -> None:
         loop.position = entry["position"]
+        self._note_return(entry)
         if entry["kind"] == "retraction":
             self._retract(entry)
         elif not loop.filters:
@@ -363,7 +366,7 @@ class Loops:
         if loop.filters:
             return
         if loop.is_behind and loop.held is None and loop.position and loop.position == self._position:
-            if self._retracted and not self._may_lose:
+            if self._has_retracted and not self._may_lose:
                 loop.owed = (
                     0  # The history gives neither a retracted message nor its edits, which is no loss.
                 )
@@ -390,9 +393,23 @@ class Loops:
             self._host.unfollows.append(loop.cursor)
         loop.cursor = None
 
+    def _note_return(self, entry: Json) -> None:
+        """A message that is unhidden or restored comes as a late one, and can be retracted anew."""
+        if entry.get("late") and entry.get("kind") == "message":
+            self._retracted.pop(entry["message_id"], None)
+
     def _retract(self, entry: Json) -> None:
         """Tell of a retraction once, though every cursor that passes it reports it."""
-        name = entry["message_id"]
+        name, self._has_retracted = entry["message_id"], True
+        if self._early:
+            self._early.drop(name)
+        for loop in self.all:
+            if reader := loop.reader():
+                reader.drop(name)
+            if loop.spare:
+                loop.spare.pop(name, None)
+            if loop.seen and entry.get("author_seq") is not None:  # A hiding has its message's number.
+                loop.seen.discard(entry["author"], entry["author_session"], entry["author_seq"])
         if not self._retracted.get(name):
             retracted = Retracted(name, entry["author"], entry.get("person"))
             self._retracted[name] = self._emit("retracted", retracted)

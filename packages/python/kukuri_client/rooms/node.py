@@ -20,6 +20,7 @@ from kukuri_client.rooms.early import SharedBound
 from kukuri_client.rooms.group import GROUP_TYPES, create_group
 from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Cursor, Loop
+from kukuri_client.rooms.notes import Noted, log_warning, warning_of
 from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import (
     CreateOptions,
@@ -31,6 +32,7 @@ from kukuri_client.rooms.options import (
     join_params,
     settings,
 )
+from kukuri_client.rooms.queries import OLDER as LACKS_OPTION
 from kukuri_client.rooms.queries import explaining_older
 from kukuri_client.rooms.requests import REQUEST_TYPES
 from kukuri_client.rooms.room import Listener, RoomState
@@ -256,11 +258,11 @@ class NodeState:
                 yield from self.current_run()  # It raises if the sidecar does not come back.
                 yield from self._follow(room, loop)
 
-    def leave(self, room: RoomState, remove_files: bool) -> Steps[str | None]:
+    def leave(self, room: RoomState, remove_files: bool) -> Steps[Noted | None]:
         """Leave a room for good, and return the sidecar's note."""
 
-        def work() -> Steps[str | None]:
-            note: str | None = None
+        def work() -> Steps[Noted | None]:
+            note: Noted | None = None
             if room.why_over == CLOSED:
                 LOG.warning("leave does nothing after close: leave the room first")
             if self._rooms.get(room.id) is room:
@@ -268,7 +270,7 @@ class NodeState:
                 yield from room.streams.free()
                 try:
                     left = yield Call("topic.leave", {"topic_id": room.id})
-                    room.note, note = None, left.get("note")
+                    room.note, note = None, warning_of(left)
                     _note(room, note)
                 except RpcError as error:
                     if error.kind != "unknown_topic":
@@ -299,7 +301,7 @@ class NodeState:
             yield Call("topic.leave", {"topic_id": room.id, "forget": joined["access"] == "public"})
             raise RuntimeError(f"this room has access {room.access}: leave it first")
         room.note = None
-        _note(room, joined["note"])
+        _note(room, warning_of(joined))
         room.use(options)
         room.is_own |= is_own
         yield from _update(room, used, joined)
@@ -336,7 +338,7 @@ class NodeState:
                     raise
                 continue
             last = params, joined
-            _note(room, joined["note"])
+            _note(room, warning_of(joined))
             if joined.get("follow"):
                 room.loops.followed(run, joined["follow"])
             elif joined["created"] and room.cursor_name:  # A leave by `call` has ended the cursor.
@@ -394,6 +396,8 @@ class NodeState:
             elif event["type"] == "group.changed":
                 yield from room.group.refresh()  # Later events wait, so that `people` has each author.
                 yield from room.names.refresh()
+            elif event["type"] == "group.join_request":
+                yield from room.group.refresh()
             elif event["type"].startswith("state."):
                 room.shared.hear(event, self._heard)
                 if named := [
@@ -566,13 +570,13 @@ def _update(room: RoomState, params: Json, joined: Json) -> Steps[None]:
     room.set_members({member["endpoint_id"]: member for member in members})
 
 
-def _note(room: RoomState, note: str | None) -> None:
+def _note(room: RoomState, note: Noted | None) -> None:
     """Log a note once. `warnings.warn` would raise in a program that runs with warnings as errors."""
     if note:
         room.note = note
-        if note not in room.notes:
-            room.notes.add(note)
-            LOG.warning("%s", note)
+        if note not in room.logged_notes:
+            room.logged_notes.add(note)
+            log_warning(note)
 
 
 def _clear_files(room: RoomState) -> Steps[None]:
@@ -621,6 +625,8 @@ def _ask(params: Json) -> Steps[Json]:
         joined = yield Call("topic.join", params)
     except RpcError as error:
         explain_join(error)
+        if is_unknown(error, "greeting"):
+            error.args = (LACKS_OPTION,)
         path = error.details.get("path", "")
         if path not in ("access", *OPTIONAL) or not is_unknown(error, path):
             raise

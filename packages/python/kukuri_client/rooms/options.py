@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict
 from kukuri_client.names import tidy_name
 from kukuri_client.rooms.checks import Schema, require_schema
 from kukuri_client.rooms.json_faults import require_json
+from kukuri_client.rooms.queries import require_well_formed
 from kukuri_client.session import Json
 
 if TYPE_CHECKING:
@@ -77,6 +78,8 @@ class JoinOptions(EntryOptions, total=False):
 
     invitation_only: bool
     """``True`` refuses all but an invitation, link or recovery key. ``False`` takes any name silently."""
+    greeting: str
+    """For the admins, if the invitation needs approval: up to 256 bytes, which all members can read."""
     password: str
     """Makes the room private. A different password leads to a different room. Use six random words."""
     key: str
@@ -113,6 +116,8 @@ def join_params(which: str, options: JoinOptions) -> Json:
             raise ValueError(f"{name} is empty: leave it out to join a public room")
     names = {"password": "password", "key": "key_hex", "remember": "remember", "peers": "bootstrap"}
     params = {names[name]: value for name, value in given.items() if name in names}
+    if (greeting := options.get("greeting")) not in (None, ""):  # An older sidecar refuses even an empty one.
+        params.update(require_well_formed({"greeting": greeting}))
     is_invitation = options.get("invitation_only") or _is_invitation(which)
     params.update({"invitation": which} if is_invitation else {"topic": tidy_name(which)[0]})
     return {**params, **settings(options)}

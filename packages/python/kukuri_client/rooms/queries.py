@@ -19,6 +19,7 @@ MAX_VALUES = 256  # as many as `where` takes for one field
 SCAN_S = 600.0  # A scan of a full history can outlast the usual time-out.
 NEW_PARAMS: tuple[str, ...] = ("where", "search", "search_fields", "with_person", "around", "after")
 NEW_PARAMS += ("from", "not_from", "muted", "folded", "unread", "by", "sent")
+NEW_PARAMS += ("approval", "hide_messages", "with_hidden")
 OLDER = "the sidecar is older than this client, and lacks this call or one of its options: update it"
 NOT_PRIVATE: Any = ...  # With None as the default, a missing id would show the ordinary messages.
 LEFT_OUT: Any = ...  # Likewise, a missing value would widen a filter or a mark.
@@ -84,6 +85,13 @@ def _condition(name: str, value: object) -> object:
     if [*value] != ["contains"] or isinstance(value["contains"], Mapping):
         raise TypeError(f'where[{name!r}] must be a value, a list of values, or {{"contains": …}}')
     return {"contains": _condition(name, value["contains"])}
+
+
+def flag(name: str, value: bool) -> Json:
+    """Return the param only if it is set, as an older sidecar refuses even a false one. Raises TypeError."""
+    if not isinstance(value, bool):
+        raise TypeError(f"{name} must be True or False")
+    return {name: True} if value else {}
 
 
 def mark_of(mark: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Container
 
 from kukuri_client.rooms.steps import Steps, Until
@@ -26,6 +26,8 @@ class Reader:
         self.error: Exception | None = None
         self._queue: deque[Message] = deque()
         self._retracted = retracted
+        self._copies: Counter[str] = Counter()  # how often each id is queued
+        self._dropped: dict[str, int] = {}  # how many of those, from the first on, are to be skipped
         self.passes: Callable[[Message], bool] = lambda _: True
         self.at_end: Callable[[], Steps[None]] | None = None
 
@@ -33,7 +35,13 @@ class Reader:
         """Queue a message."""
         if not self.has_ended:
             self._queue.append(message)
+            self._copies[message.id] += 1
             self.bytes += cost_of(message)
+
+    def drop(self, message_id: str) -> None:
+        """Skip what is queued of a message, but not what comes after an unhiding."""
+        if message_id in self._copies:
+            self._dropped[message_id] = self._copies[message_id]
 
     def end(self, error: Exception | None = None) -> None:
         """End the loop after what is queued, with ``error`` if there is one."""
@@ -49,11 +57,21 @@ class Reader:
         """Remove the first message, and return it if the loop still gets it."""
         message = self._queue.popleft()
         self.bytes -= cost_of(message)
+        self._copies[message.id] -= 1
+        if not self._copies[message.id]:
+            del self._copies[message.id]
+        if dropped := self._dropped.pop(message.id, 0):
+            if dropped > 1:
+                self._dropped[message.id] = dropped - 1
+            return None
         return message if message.id not in self._retracted and self.passes(message) else None
 
     def put_back(self, message: Message) -> None:
         """Undo ``pop``."""
         self._queue.appendleft(message)
+        self._copies[message.id] += 1
+        if message.id in self._dropped:
+            self._dropped[message.id] += 1
         self.bytes += cost_of(message)
 
     def take(self, timeout_s: float | None) -> Steps[Message | None]:

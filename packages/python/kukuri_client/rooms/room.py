@@ -20,6 +20,7 @@ from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.json_faults import require_json
 from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Host, Loops
+from kukuri_client.rooms.notes import Noted, warning_of
 from kukuri_client.rooms.options import EntryOptions
 from kukuri_client.rooms.queries import SCAN_S, explaining_older, read_counts, read_pages, require_well_formed
 from kukuri_client.rooms.reader import Reader
@@ -62,6 +63,7 @@ EVENTS = (
     "invalid",
     "name",
     "stream_failed",
+    "join_request",
 )
 LONGEST_SYNC_S = 300.0  # what `topic.sync` and `blob.kept` take
 
@@ -102,8 +104,8 @@ class RoomState:
         self.access: str = joined["access"]
         self.fingerprint: str | None = joined.get("fingerprint")
         self.joins = Joins()
-        self.note: str | None = None
-        self.notes: set[str] = set()  # those that were logged
+        self.note: Noted | None = None
+        self.logged_notes: set[str] = set()
         self.why_over: str | None = None
         self.me: Json = {}
         self.members: list[Member] = []
@@ -354,7 +356,7 @@ class RoomState:
         if self.why_over:
             raise RuntimeError(self.why_over)
 
-    def preview_leave(self) -> Steps[str | None]:
+    def preview_leave(self) -> Steps[Noted | None]:
         """Return the note of a dry run. It counts the writes under way, as leaving waits for them."""
         yield from self.sending.pass_by()
         yield from self.shared.writing.pass_by()
@@ -366,7 +368,7 @@ class RoomState:
             if error.kind != "unknown_topic":
                 raise
             return None
-        return told.get("note")
+        return warning_of(told)
 
     def call(self, method: str, **params: Any) -> Steps[Any]:
         """Call a method for this topic."""
@@ -422,6 +424,10 @@ class RoomState:
         if before.standing != view.standing:
             self.emit("standing", view.standing)
         self.emit("people", self.names.people)
+        known = set(before.join_requests)
+        for request in view.join_requests:
+            if request not in known:
+                self.emit("join_request", request)
         if before.person != view.person:
             self.set_members(self._others)
 

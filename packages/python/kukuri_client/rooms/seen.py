@@ -25,6 +25,14 @@ class Seen:
             del self._sessions[next(iter(self._sessions))]
         return _add(ranges, message.seq)
 
+    def discard(self, author: str, session: int | None, seq: int) -> None:
+        """Forget a message that was hidden, as it is no repeat when it is shown again."""
+        ranges = self._sessions.get((author, session), [])
+        at = bisect_left(ranges, [seq + 1]) - 1
+        if at >= 0 and seq <= ranges[at][1]:
+            first, last = ranges[at]
+            ranges[at : at + 1] = [one for one in ([first, seq - 1], [seq + 1, last]) if one[0] <= one[1]]
+
 
 def _add(ranges: list[list[int]], seq: int) -> bool:
     """Add a number to ascending [first, last] ranges. Return False if they held it."""

@@ -61,6 +61,8 @@ class Message:
     """With ``folded``: the 32 most frequent emojis and your own, by count."""
     changed: bool = False
     """From a folded loop: it is no new message, but was edited or its reactions have changed."""
+    hidden: bool = False
+    """With ``with_hidden``: an admin has hidden its author's messages."""
 
 
 @dataclass(frozen=True)
@@ -191,6 +193,7 @@ def message_of(told: Json, own_id: str, position: str | None) -> Message:
             Reaction(one["emoji"], one["count"], one["own"]) for one in told.get("reactions", ())
         ),
         changed=told.get("changed", False),
+        hidden=told.get("hidden", False),
     )
 
 

@@ -1,0 +1,50 @@
+"""The sidecar's warnings as items that an app can word. docs/reference/notes.md lists the codes."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from kukuri_client.session import Json
+
+
+@dataclass(frozen=True)
+class Note:
+    """One matter to tell the user. Show the English ``message`` if you do not know the ``code``."""
+
+    code: str
+    message: str
+    values: Json
+
+
+class Noted(str):
+    """A warning in English, or an invitation that needs approval, with the call's ``notes``."""
+
+    notes: list[Note]
+
+
+def notes_of(told: Mapping[str, Any]) -> list[Note]:
+    """Return the notes of a result. The ``note`` of a sidecar up to 0.8.0 gets the code ``unknown``."""
+    if "notes" not in told and told.get("note"):
+        return [Note("unknown", told["note"], {})]
+    return [Note(one["code"], one["message"], one["values"]) for one in told.get("notes") or ()]
+
+
+def noted(text: str, told: Mapping[str, Any]) -> Noted:
+    """Return a text with the notes of a result."""
+    made = Noted(text)
+    made.notes = notes_of(told)
+    return made
+
+
+def warning_of(told: Mapping[str, Any]) -> Noted | None:
+    """Return the ``note`` of a result."""
+    return noted(told["note"], told) if told.get("note") else None
+
+
+def log_warning(warning: Noted | None) -> None:
+    """Log a warning, if there is one. Its record has the attribute ``notes``."""
+    if warning:
+        logging.getLogger("kukuri").warning("%s", str(warning), extra={"notes": warning.notes})
