@@ -237,8 +237,11 @@ def _add_private_options(chat: argparse.ArgumentParser) -> None:
     entry.add_argument(
         "--group", action="store_true", help="open the group of this name in --data-dir, or make it"
     )
+    # These abbreviations are released, and --greeting would make them ambiguous.
+    entry.add_argument("--g", "--gr", dest="group", action="store_true", help=argparse.SUPPRESS)
     entry.add_argument("--private", action="store_true", help="make a new topic and print its invitation")
     _add_secrets(chat, entry)
+    group.add_argument("--greeting", metavar="TEXT", help="for the admins, if the invitation needs approval")
     group.add_argument("--invite", choices=("member", "keeper"), help="print an invitation for this role")
 
 

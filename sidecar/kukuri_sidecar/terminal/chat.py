@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import datetime
 
-from kukuri_sidecar.terminal import chat_group
+from kukuri_sidecar.terminal import chat_group, chat_moderation
 from kukuri_sidecar.terminal.chat_history import CURSOR_NAME, ChatHistory
 from kukuri_sidecar.terminal.chat_people import HELP, NAME_CHARS, SHORT, People
 from kukuri_sidecar.terminal.chat_topic import ChatTopic, choose_topic
@@ -134,6 +134,8 @@ class Chat:
 
     def show_retraction(self, message: Json) -> None:
         """Say which line was taken back, without repeating it."""
+        if self.group and self.group.moderation.hides(message["person"]):
+            return  # One remark stands for all the person's lines.
         by = "" if self.group else " by its author"  # In a group, an admin can do it too.
         self.note(f"taken back{by}: the line of {self._head_and_text(message)[0]}")
 
@@ -200,6 +202,7 @@ class Chat:
             return True
         if self.group and line == "/help":
             self.say(chat_group.HELP, style="dim")
+            self.say(chat_moderation.HELP, style="dim")
         if line in ("/who", "/help"):
             self.say(self._people.who() if line == "/who" else HELP, style="dim")
         elif line not in ("/more", "/undo"):
@@ -280,6 +283,8 @@ def run(arguments: argparse.Namespace) -> int:
                     stack.enter_context(
                         chat.history.following(host, joined, own_id, is_group=bool(chat.group))
                     )
+                if chat.group:
+                    stack.enter_context(chat.group.moderation.following())
                 try:
                     chat.send_lines(host, topic_id, arguments.name, lines)
                 except UnusableInput as exc:

@@ -5,12 +5,14 @@ Nothing here calls ``topic.leave``, which would end this device in the group and
 
 from __future__ import annotations
 
+import re
 import sys
 import time
 from collections.abc import Callable
 from datetime import datetime
 
 from kukuri_sidecar.common_types import DOUBT_TEXTS
+from kukuri_sidecar.terminal.chat_moderation import ChatModeration
 from kukuri_sidecar.terminal.chat_people import NAME_CHARS, SHORT
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
@@ -69,6 +71,7 @@ class ChatGroup:
         self._is_removed = False
         self._is_in_doubt = False
         self._asked: str | None = None  # The id whose removal was warned of.
+        self.moderation = ChatModeration(self._call, say, self.label, self._person_named)
 
     def open(self, host: Host, own_id: str, params: Json) -> None:
         """Join by ``invitation``, or open or make the group ``name``. Raises UnusableInput and RpcError."""
@@ -99,10 +102,15 @@ class ChatGroup:
             members = self._call("group.wait", timeout_ms=0)
         if members["standing"] == "waiting":
             self._tell({"type": "group", "topic_id": self.topic_id, **members})
-            self._say("waiting for a member to let you in; any who is online does it", "")
+            awaited = "a member to let you in; any who is online does it"
+            if members["awaits_approval"]:
+                awaited = "an admin to approve your request"
+            self._say(f"waiting for {awaited}", "")
             while (members := self._call("group.wait", timeout_ms=WAIT_MS))["standing"] == "waiting":
+                self.moderation.show_own_request(members["request"])
                 if time.monotonic() > deadline and not (sys.stdin and sys.stdin.isatty()):
-                    warn(f"no member has let you in within {DELIVERY_S:.0f} s; run this again to wait on")
+                    who = "admin" if members["awaits_approval"] else "member"
+                    warn(f"no {who} has let you in within {DELIVERY_S:.0f} s; run this again to wait on")
                     return False
             self._say("you are in", "")
         self._own_person = members["person"]
@@ -119,6 +127,7 @@ class ChatGroup:
 
     def on_event(self, event: Json) -> None:
         """Take an event of the group. This makes no call, as the same thread reads the answers."""
+        self.moderation.on_event(event)
         if event["type"] == "topic.member":
             self.learn(event["person"], event["state"].get("name"), is_current=True)
         elif event["type"] == "group.doubt":
@@ -146,6 +155,8 @@ class ChatGroup:
         """Carry out a command; return False if the line is none."""
         command, _, rest = " ".join(line.split()).partition(" ")
         try:
+            if self.moderation.obey(command.lower(), rest.lower()):
+                return True
             match command.lower(), rest.lower():
                 case "/people", "":
                     self._show_people()
@@ -188,7 +199,9 @@ class ChatGroup:
     def label(self, person: str) -> str:
         """The id comes first, so that no name can pass for another person's id."""
         name = "you" if person == self._own_person else self._names.get(person)
-        return f"{person[:SHORT]} ({name})" if name else person[:SHORT]
+        return (
+            f"{person[:SHORT]} ({name})" if name and person not in self.moderation.hidden else person[:SHORT]
+        )
 
     def _show_changes(self, changes: list[Json]) -> None:
         whole = {one["person"] for one in changes if one["change"] in ("joined", "removed")}
@@ -202,9 +215,11 @@ class ChatGroup:
         for one in members["people"]:
             devices = " ".join(device[:SHORT] for device in one["devices"]) or "none"
             excess = "; came by an invitation that was used too often" if one["excess"] else ""
-            self._say(f"{one['role']:<7}", f"{self.label(one['person'])}  devices: {devices}{excess}")
+            marks = ("; read-only" if one["read_only"] else "") + excess
+            self._say(f"{one['role']:<7}", f"{self.label(one['person'])}  devices: {devices}{marks}")
         for keeper in members["keepers"]:
             self._say("keeper ", keeper[:SHORT])
+        self.moderation.show_all(members)
         self._show_doubts(members)
 
     def _show_doubts(self, told: Json) -> None:
@@ -235,6 +250,23 @@ class ChatGroup:
     def _invite(self, role: str) -> None:
         made = self._call("topic.invite", role=role)
         self._say(invitation_label(role, made), made["invitation"])
+
+    def _person_named(self, who: str) -> str:
+        """Return the person with this id or name, who may have gone. Raises UnusableInput."""
+        members = self._call("group.members")
+        people = [*members["people"], *members["away"]]
+        ids = {person: person for person in (*self._names.copy(), *members["hidden"])}
+        ids |= {key: one["person"] for one in people for key in (one["person"], *one["devices"])}
+        found = {ids[key] for key in ids if len(who) >= LEAST_ID_CHARS and key.startswith(who)}
+        if not found and re.fullmatch("[0-9a-f]{64}", who):
+            return who
+        found = found or {
+            one for one, name in self._names.copy().items() if _folded(name) == _folded(who)
+        } - {self._own_person}
+        if len(found) != 1:
+            why = "several fit" if found else "nobody else is known by this name or id"
+            raise UnusableInput(f"{why}; give an id from /people")
+        return found.pop()
 
     def _remove(self, who: str, *, device_only: bool) -> None:
         members = self._call("group.members")

@@ -52,6 +52,7 @@ class ChatHistory:
         self._lock = threading.Lock()
         self._own: deque[str] = deque(maxlen=PAGE_MESSAGES)
         self._printed: BoundedMap[str, Json] = BoundedMap(KNOWN_MESSAGES)
+        self._gone: BoundedMap[str, None] = BoundedMap(KNOWN_MESSAGES)  # /more has read a page ahead.
         self._missed: dict[str, Json] = {}
         self._late_at = self._missed_at = 0.0  # When a late message last came, and last one to be printed.
         self._newest: list[_Key] = []  # A heap of the last page; /more goes on below it.
@@ -117,7 +118,9 @@ class ChatHistory:
                     for one in self._stored()
                     if one["author_time_ms"] <= floor and one["message_id"] not in shown
                 )
-            page = list(islice(self._older, PAGE_MESSAGES))
+            page = list(
+                islice((one for one in self._older if one["message_id"] not in self._gone), PAGE_MESSAGES)
+            )
             self._show(page, is_past=True)
             if len(page) < PAGE_MESSAGES:
                 self._screen.note("nothing older is stored here")
@@ -199,7 +202,9 @@ class ChatHistory:
                 event["position"],
                 event["message_id"],
             )
+            self._gone.pop(message_id, None)
             if event["kind"] == "retraction":
+                self._gone.add(message_id, None)
                 self._missed.pop(message_id, None)
                 if (message := self._printed.pop(message_id, None)) and not event["own"]:
                     self._screen.show_retraction(message)

@@ -34,6 +34,8 @@ MARKS = {
 UNSAFE = re.compile(
     r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
 )
+# JSON allows these, but terminals obey C1 controls, and many readers of lines split at the others.
+_RAW_IN_JSON = re.compile(r"[\x7f-\x9f\u2028\u2029]")
 
 
 def console(*, stderr: bool = False) -> Console:
@@ -94,7 +96,6 @@ def warn(text: object) -> None:
 def print_json(value: object) -> None:
     """Print one line of JSON and flush it."""
     line = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
-    # Many readers of lines also split at these three.
-    line = line.replace("\x85", r"\u0085").replace("\u2028", r"\u2028").replace("\u2029", r"\u2029")
+    line = _RAW_IN_JSON.sub(lambda found: f"\\u{ord(found[0]):04x}", line)
     sys.stdout.write(line + "\n")
     sys.stdout.flush()

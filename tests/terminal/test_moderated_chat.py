@@ -1,0 +1,87 @@
+"""`chat` in a moderated group, between real processes."""
+
+import json
+import re
+
+import pytest
+
+from kits.terminal_kit import run, terminal
+from kukuri_sidecar.terminal.arguments import make_parser
+from kukuri_sidecar.terminal.screen import print_json
+
+GREETING = "hi\x1b]0;title\x07\x1b[2J\x9b2J\r\n\u202e[red]{who} bye"
+
+
+def ask(chat, line, pattern):
+    chat.seen = ""
+    chat.type(f"{line}\n")
+    return chat.until(pattern)
+
+
+def test_a_greeting_stays_text_and_an_admin_declines(tmp_path):
+    with terminal("chat", "club", "--group", "--data-dir", str(tmp_path / "ann")) as ann:
+        ann.until("Ctrl-D ends")
+        link = ask(ann, "/invite approval", r"can ask the admins: .*?(kukuritopic\w+)\W")[1]
+        assert "keeper" in ann.seen
+        ann.seen = ""
+        with terminal("chat", link, "--data-dir", str(tmp_path / "eve"), "--greeting", GREETING) as eve:
+            eve.until("(?s)waiting for an admin.*holds your request")
+            said = ann.until(r"(?s)asks to join.*and says: .*?(hi.*bye)")[1]
+            assert said == "hi ]0;title  [2J 2J   [red]{who} bye"
+            ask(ann, "/approve 0", "at least 10 digits")
+            ask(ann, "/decline all", "requests declined: 1")
+            assert eve.end() == 2
+            assert "declined" in eve.seen
+        ask(ann, "/requests", "nobody asks")
+        ask(ann, "/withdraw approval", "is withdrawn")
+        ask(ann, "/withdraw approval", "no such invitation")
+
+
+def test_json_has_no_control_characters(capsys):
+    print_json({"greeting": GREETING})
+    line = capsys.readouterr().out
+    assert json.loads(line) == {"greeting": GREETING}
+    assert not re.search(r"[\x00-\x1f\x7f-\x9f]", line[:-1])
+
+
+@pytest.mark.parametrize("option", ["--g", "--gr", "--gro"])
+def test_the_abbreviations_of_group_still_work(option):
+    assert make_parser().parse_args(["chat", "club", option]).group
+
+
+@pytest.mark.long
+def test_a_member_is_approved_restricted_hidden_and_shown_again(tmp_path):
+    as_ann = ("chat", "club", "--group", "--data-dir", str(tmp_path / "ann"))
+    assert "goes with an invitation" in run(*as_ann, "--greeting", "hi").stderr
+    with terminal(*as_ann) as ann:
+        ann.until("Ctrl-D ends")
+        link = ask(ann, "/invite approval", r"can ask the admins: .*?(kukuritopic\w+)\W")[1]
+        with terminal("chat", link, "--data-dir", str(tmp_path / "bob"), "--name", "Bob") as bob:
+            device = ann.until(r"([0-9a-f]{64}) asks to join")[1]
+            ask(ann, "/people", f"{device} asks to join")
+            person = ask(ann, f"/approve {device[:10]}", r"([0-9a-f]{10})(?: \(Bob\))? has joined")[1]
+            bob.until("(?s)you are in.*Ctrl-D ends")
+            ask(bob, "buy now\n/requests", "only admins see requests")
+            ann.until("Bob.*buy now")
+
+            ask(ann, "/read-only bob", r"\(Bob\) is read-only")
+            ask(ann, "/people", r"\(Bob\).*; read-only")
+            bob.until(r"\(you\) is read-only")
+            ask(bob, "more", "not sent: .*made you read-only")
+            ask(ann, "/writable bob\n/admins-only on", "(?s)can write again.*only admins can post")
+            bob.until("only admins can post")
+            ask(bob, "more", "not sent: .*only admins can post")
+            ask(bob, "/admins-only off", "/admins-only: .*admin")
+            ask(ann, "/admins-only off", "every member can post again")
+            ask(ann, "/hide", "For admins")
+
+            ask(ann, "/hide bob", f"the messages of {person} are hidden")
+            ann.type(f"/unhide {person}\n")
+            ann.until("(?s)are shown again.*Bob.*buy now")
+            assert "taken back" not in ann.seen
+            ask(ann, "/hide bob", "are hidden")
+        ann.type("\x04")
+        assert ann.end() == 0
+    again = run(*as_ann).stdout
+    assert f"the messages of {person} are hidden" in again
+    assert "buy now" not in again
