@@ -2,9 +2,10 @@
 import { Backlog } from "./backlog.mjs";
 import { Checks } from "./checks.mjs";
 import { checkedName, NAME_KEY, nameEntry, nameIn } from "./lasting_names.mjs";
+import { notesIn, withNotes } from "./notes.mjs";
 import { explainDryRun } from "./older.mjs";
 import { State } from "./state.mjs";
-import { warn } from "./warnings.mjs";
+import { warnOfNotes } from "./warnings.mjs";
 
 /** @import { AccountInfo, FetchProgress } from "./rooms.d.cts" */
 /** @import { LastingNames } from "./lasting_names.mjs" */
@@ -99,15 +100,15 @@ export class AccountView {
 }
 
 /** @param {import("./schema.d.cts").AccountResult} told @param {string | null} name @param {string} ownId @returns {AccountInfo} */
-function infoOf({ standing, unlocked, note, devices, keepers, rooms }, name, ownId) {
+function infoOf({ standing, unlocked, note, notes, devices, keepers, rooms }, name, ownId) {
   return {
     standing,
     unlocked,
     name,
-    note,
+    ...notesIn({ note, notes }),
     devices: devices.map(({ endpoint_id: id, standing, name = null, linked_ms: linkedMs = null }) => ({ id, standing, own: id === ownId, name, linkedMs })),
     keepers,
-    rooms: rooms.map(({ topic_id: id, left_by: leftBy, ...rest }) => ({ id, leftBy, ...rest })),
+    rooms: rooms.map(({ topic_id: id, left_by: leftBy, ...rest }) => ({ id, leftBy, ...rest, ...notesIn(rest) })),
   };
 }
 
@@ -127,12 +128,13 @@ export class Account {
     return this.#view.read();
   }
 
-  /** @param {{ privateMessages?: boolean, name?: string }} options */
+  /** @param {{ privateMessages?: boolean, name?: string, withNotes?: boolean }} options */
   async create(options = {}) {
-    requireOptions("account.create", options, ["privateMessages", "name"]);
-    const { recovery, note } = await this.#change("create", { private_messages: options.privateMessages, name: options.name });
-    if (note) warn(note);
-    return recovery;
+    requireOptions("account.create", options, ["privateMessages", "name", "withNotes"]);
+    const told = await this.#change("create", { private_messages: options.privateMessages, name: options.name });
+    if (options.withNotes) return { recovery: told.recovery, ...notesIn(told) };
+    warnOfNotes(notesIn(told));
+    return told.recovery;
   }
 
   /** @param {string} recovery */
@@ -169,7 +171,7 @@ export class Account {
       /** @type {import("./schema.d.cts").AccountFetchResult} */
       const result = await this.#node.call("account.fetch", { endpoint_id: id }, signal && { signal });
       // Version 0.7.0 names no files.
-      return { ...result, unreadable: (result.unreadable ?? []).map(({ topic_id: roomId, ticket, name, rest }) => ({ roomId, ticket, name, rest })) };
+      return { ...withNotes(result), unreadable: (result.unreadable ?? []).map(({ topic_id: roomId, ticket, name, rest }) => ({ roomId, ticket, name, rest })) };
     } finally {
       this.#view.fetches.delete(hear);
     }
@@ -179,12 +181,12 @@ export class Account {
   async remove(id) {
     const result = await this.#change("remove", { endpoint_id: id });
     // Version 0.6.0 cannot tell, so no group counts as whole.
-    return { ...result, note: result.note ?? null, incomplete: result.incomplete ?? (await this.get()).rooms.map((room) => room.id) };
+    return { ...result, ...notesIn(result), incomplete: result.incomplete ?? (await this.get()).rooms.map((room) => room.id) };
   }
 
   /** @param {string} id */
-  previewRemove(id) {
-    return this.#preview("remove", { endpoint_id: id });
+  async previewRemove(id) {
+    return withNotes(await this.#preview("remove", { endpoint_id: id }));
   }
 
   /** @param {string} id */
@@ -198,14 +200,13 @@ export class Account {
   }
 
   async leave() {
-    const { note } = await this.#change("leave", {});
-    if (note) warn(note);
-    return { note };
+    const left = notesIn(await this.#change("leave", {}));
+    warnOfNotes(left);
+    return left;
   }
 
   async previewLeave() {
-    const { note = null } = await this.#preview("leave", {});
-    return { note };
+    return notesIn(await this.#preview("leave", {}));
   }
 
   /** @param {string | null} typed */

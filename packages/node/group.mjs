@@ -1,6 +1,7 @@
 /** Who is in a room that is a group, and the calls that change that. The rules are the sidecar's (docs/reference/groups.md). */
-import { explainDryRun } from "./older.mjs";
-import { checkOptions } from "./warnings.mjs";
+import { notesIn, withNotes } from "./notes.mjs";
+import { explainDryRun, explainModeration } from "./older.mjs";
+import { checkOptions, warnOfNotes } from "./warnings.mjs";
 
 export const GROUP_TYPES = ["group.*"]; // a pattern, as not every sidecar has every type
 const LONGEST_WAIT_MS = 300_000;
@@ -16,15 +17,24 @@ export function explainGroups(error) {
   throw error;
 }
 
-/** A misspelt `deviceOnly` would remove the whole person. */
+/** A misspelt `deviceOnly` would remove the whole person, and a misspelt `hideMessages` would hide nothing. */
 function removalOf(what, id, options = {}) {
-  const { deviceOnly = false, ...others } = options;
-  if (typeof options !== "object" || Object.keys(others).length > 0) throw new TypeError(`${what} takes an id and { deviceOnly }`);
-  return { endpoint_id: id, device_only: deviceOnly };
+  const { deviceOnly = false, hideMessages = false, ...others } = options;
+  if (typeof options !== "object" || Object.keys(others).length > 0) throw new TypeError(`${what} takes an id and { deviceOnly } or { hideMessages }`);
+  return { endpoint_id: id, device_only: deviceOnly, ...(hideMessages && { hide_messages: hideMessages }) };
+}
+
+/** Returns what `group.members` has told, with the lists in the client's spelling. An older sidecar knows no rulings or requests. */
+function viewOf({ awaits_keys, people, join_requests = [], ...rest }) {
+  return {
+    ...rest,
+    people: people.map(({ read_only: readOnly = false, ...person }) => ({ ...person, readOnly })),
+    joinRequests: join_requests.map(({ endpoint_id: id, greeting, invitation_id: invitationId }) => ({ id, greeting, invitationId })),
+  };
 }
 
 export class Group {
-  view = { standing: null, person: null, role: null, has_person_key: false, people: [], keepers: [] };
+  view = { standing: null, person: null, role: null, has_person_key: false, people: [], keepers: [], joinRequests: [] };
   lastPerson = null; // stays after a removal, as the person's entries do
   #node;
   #room;
@@ -40,7 +50,7 @@ export class Group {
   read() {
     const read = this.#reading.then(async () => {
       const before = this.view;
-      const { awaits_keys, ...view } = await this.#node.call("group.members", { topic_id: this.#room.id });
+      const view = viewOf(await this.#node.call("group.members", { topic_id: this.#room.id }));
       if (JSON.stringify(view) === JSON.stringify(before)) return;
       this.view = view;
       this.lastPerson = view.person ?? this.lastPerson;
@@ -53,6 +63,12 @@ export class Group {
   /** A read fails when the room or the process has ended, and the next join reads again. */
   refresh() {
     return this.read().catch(() => {});
+  }
+
+  /** Returns the requests that are new or changed since the view `before`. Unlike the sidecar's event, this also finds those that came during a gap. */
+  requestsSince(before) {
+    const known = new Set(before.joinRequests.map((request) => JSON.stringify(request)));
+    return this.view.joinRequests.filter((request) => !known.has(JSON.stringify(request)));
   }
 
   async admitted(options = {}) {
@@ -77,13 +93,16 @@ export class Group {
   }
 
   async invite(options = {}, more = {}) {
-    checkOptions("invite", options, ["role", "uses", "expires"]);
-    const { role = "member", uses, expires } = typeof options === "string" ? { role: options } : options;
+    checkOptions("invite", options, ["role", "uses", "expires", "approval", "withNotes"]);
+    const { role = "member", uses, expires, approval } = typeof options === "string" ? { role: options } : options;
     // JSON turns these into null, which would silently be the default.
     if ([uses, expires].some((one) => one != null && !Number.isFinite(one))) throw new TypeError("`uses` and `expires` must be finite numbers");
     // An older sidecar refuses params that it does not know, even as null.
-    const terms = { ...(uses != null && { uses }), ...(expires != null && { expires_in_ms: Math.ceil(expires) }) };
-    return (await this.#node.inTopic("topic.invite", { role, ...terms, ...more })).invitation;
+    const terms = { ...(uses != null && { uses }), ...(expires != null && { expires_in_ms: Math.ceil(expires) }), ...(approval && { approval }) };
+    const told = await this.#node.inTopic("topic.invite", { role, ...terms, ...more }).catch(explainModeration);
+    if (options.withNotes) return { invitation: told.invitation, id: told.invitation_id ?? null, ...notesIn(told) };
+    warnOfNotes(told);
+    return told.invitation;
   }
 
   async link(options = {}) {
@@ -96,8 +115,8 @@ export class Group {
     let cursor = null;
     do {
       const page = await this.#call("group.invitations", { cursor });
-      for (const { invitation_id: id, role, person, uses, used_by: usedBy, expires_at_ms: expiresAt, state, heard = null } of page.invitations) {
-        all.push({ id, role, person, uses, usedBy, expiresAt, state, heard });
+      for (const { invitation_id: id, role, person, uses, used_by: usedBy, expires_at_ms: expiresAt, state, heard = null, approval = false } of page.invitations) {
+        all.push({ id, role, person, uses, usedBy, expiresAt, state, heard, approval });
       }
       cursor = page.cursor;
     } while (cursor !== null);
@@ -116,12 +135,34 @@ export class Group {
     return await this.#preview("group.remove", removalOf("previewRemove", id, options));
   }
 
+  unhide(id) {
+    return this.#moderate("group.unhide", { endpoint_id: id });
+  }
+
+  setReadOnly(id, readOnly = true) {
+    return this.#moderate("group.set_read_only", { endpoint_id: id, read_only: readOnly });
+  }
+
+  setAdminsOnly(adminsOnly = true) {
+    return this.#moderate("group.set_admins_only", { admins_only: adminsOnly });
+  }
+
+  approve(id) {
+    return this.#moderate("group.approve", { endpoint_id: id });
+  }
+
+  async decline(ids) {
+    if (!Array.isArray(ids)) return await this.#moderate("group.decline", { endpoint_id: ids });
+    // "Decline all" may find that another admin has just emptied the list.
+    return ids.length === 0 ? notesIn(null) : await this.#moderate("group.decline", { endpoint_ids: ids });
+  }
+
   confirm(id) {
     return this.#change("group.confirm", { endpoint_id: id });
   }
 
-  enrol() {
-    return this.#call("group.enrol", {});
+  async enrol() {
+    return withNotes(await this.#call("group.enrol", {}));
   }
 
   revert(id) {
@@ -141,18 +182,22 @@ export class Group {
     return (await this.#change("group.export", { forget: options.forget ?? false })).recovery;
   }
 
-  #call(method, params) {
-    return this.#node.inTopic(method, params).catch(explainGroups);
+  #call(method, params, explain = "hide_messages" in params ? explainModeration : explainGroups) {
+    return this.#node.inTopic(method, params).catch(explain);
   }
 
-  #preview(method, params) {
-    return this.#call(method, { ...params, dry_run: true }).catch(explainDryRun);
+  async #preview(method, params) {
+    return withNotes(await this.#call(method, { ...params, dry_run: true }).catch(explainDryRun));
+  }
+
+  #moderate(method, params) {
+    return this.#change(method, params, explainModeration);
   }
 
   /** The answer can overtake the event, and the caller expects to see its own change. */
-  async #change(method, params) {
-    const result = await this.#call(method, params);
+  async #change(method, params, explain) {
+    const result = await this.#call(method, params, explain);
     await this.refresh();
-    return result;
+    return withNotes(result);
   }
 }

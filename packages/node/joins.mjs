@@ -6,12 +6,14 @@ const NAMING = ["topic", "derive", "topic_id", "password", "key_hex", "invitatio
 export class Joins {
   #ways = []; // each spelling of the room, oldest first
   #options = {};
+  #greeting; // of the last join by invitation
 
   /** Takes the params of a join that has succeeded, and its result. */
   add(params, joined) {
     const given = Object.entries(params).filter(([, value]) => value != null);
     const way = Object.fromEntries(given.filter(([name]) => NAMING.includes(name)));
-    const { history, bootstrap = [], ...options } = Object.fromEntries(given.filter(([name]) => !NAMING.includes(name)));
+    const { history, bootstrap = [], greeting, ...options } = Object.fromEntries(given.filter(([name]) => !NAMING.includes(name)));
+    if (way.invitation) this.#greeting = greeting;
     const before = this.#options;
     this.#options = { ...before, ...options, access: joined.access, presence: joined.presence };
     this.#options.bootstrap = [...new Set([...bootstrap, ...(before.bootstrap ?? [])])].slice(0, MAX_PEERS);
@@ -30,7 +32,8 @@ export class Joins {
 
   /** The params that repeat the joins in order: the first brings an invitation's settings, any may bring the key. */
   repeats(changes) {
-    return this.#ways.map((way) => ({ ...way, ...this.#options, ...changes }));
+    // The invitation alone would empty the greeting. A remembered group has its own, which another window may have replaced.
+    return this.#ways.map((way) => ({ ...way, ...(way.invitation && this.#greeting && { greeting: this.#greeting }), ...this.#options, ...changes }));
   }
 
   /** Whether these params spell the room as an earlier join did. */

@@ -50,7 +50,7 @@ export class LastingNames {
   /**
    * `read` is a `state.get` that never joins again, as it runs during a join. `get` and `write` are those of the state.
    * @param {{
-   *   group: { view: { standing: string | null, people: RoomPerson[] }, admitted(): Promise<void> },
+   *   group: { view: { standing: string | null, people: RoomPerson[], hidden?: string[] }, admitted(): Promise<void> },
    *   mine(): string, read(key: string): Promise<any>, get(key: string): Promise<any>, write(entries: object[]): Promise<unknown>,
    *   renamed(name: string | null): void, changed(): void, accountName(): Promise<string | null>, isSynced(): Promise<boolean>,
    * }} room
@@ -72,7 +72,8 @@ export class LastingNames {
   /** @param {string} person */
   async nameOf(person) {
     if (!/^[0-9a-f]{64}$/.test(person)) throw new TypeError("nameOf takes the id of a person, or outside a group that of a member");
-    return nameIn(await this.#room.get(keyOf(person)));
+    const name = nameIn(await this.#room.get(keyOf(person)));
+    return this.#room.group.view.hidden?.includes(person) ? null : name; // A spammer's name may be spam too.
   }
 
   /** @param {string | null} name */

@@ -19,3 +19,14 @@ export function explainDryRun(error) {
   if (isUnknown(error, "dry_run")) error.message += "; this sidecar is older than previews, and has changed nothing: update it";
   throw error;
 }
+
+/**
+ * Adds what to do to the error of a sidecar without moderation. The call is never repeated without its field, which would be another act.
+ * @param {any} error @returns {never}
+ */
+export function explainModeration(error) {
+  if (error?.kind === "method_not_found" || ["approval", "greeting", "hide_messages"].some((param) => isUnknown(error, param))) {
+    error.message += "; this sidecar is older than moderation, and has changed nothing: update it";
+  }
+  throw error;
+}

@@ -8,7 +8,7 @@ const FILTERS = ["where", "search", "searchFields", "withPerson", "from", "notFr
 export const SCAN_MS = 600_000; // A scan of a full history can outlast the usual time-out.
 export const MAX_VALUES = 256; // as many as `where` takes for one field
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
-const NEW_PARAMS = ["where", "search", "search_fields", "with_person", "around", "after", "from", "not_from", "muted", "folded", "unread", "by", "sent"];
+const NEW_PARAMS = ["where", "search", "search_fields", "with_person", "around", "after", "from", "not_from", "muted", "folded", "unread", "by", "sent", "with_hidden"];
 const OLDER = "the sidecar is older than this client, and lacks this call or one of its options: update it";
 
 /** @param {unknown} value */

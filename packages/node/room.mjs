@@ -6,6 +6,7 @@ import { Group, personOf } from "./group.mjs";
 import { FROM_NOW, NAMED, ON_EARLY, ON_INVALID, STORED, UNASKED, UNSENT } from "./inside.mjs";
 import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
+import { notesIn } from "./notes.mjs";
 import { addBlob, blobOf, isBlob, urlOf } from "./page/files.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64, warnOfLosses } from "./payload.mjs";
 import { countOptionsOf, explainOlder, filtersOf, isTable, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
@@ -13,7 +14,7 @@ import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { checkOptions, refuseReceiver, warn } from "./warnings.mjs";
 
-const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "marked", "state", "full", "unavailable", "people", "standing", "late", "heard", "invalid", "name", "streamFailed", "end"];
+const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "marked", "state", "full", "unavailable", "people", "standing", "joinRequest", "late", "heard", "invalid", "name", "streamFailed", "end"];
 const TOLD_AT_ONCE = ["members", "people", "standing", "name"];
 const NO_STREAMS = { kind: "not_allowed", message: "no page may expose or forward a port, under any permission: do it in the page's host" };
 const LONGEST_SYNC_MS = 300_000; // what `topic.sync` and `blob.kept` take
@@ -43,7 +44,7 @@ export class Room {
     this.#node = node;
     this.#fingerprint = fingerprint ?? null;
     this.#maxPayloadBytes = max_payload_bytes;
-    Object.assign(this, { id: topic_id, name, access, me: {}, note: null });
+    Object.assign(this, { id: topic_id, name, access, me: {}, note: null, notes: [] });
     this.#group = new Group(node, { id: topic_id, changed: (before) => this.#regroup(before) });
     this.#names = new LastingNames({
       group: this.#group,
@@ -153,6 +154,31 @@ export class Room {
 
   get hasPersonKey() {
     return this.#group.view.has_person_key;
+  }
+
+  get joinRequests() {
+    return this.#group.view.joinRequests;
+  }
+
+  get joinRequestsFull() {
+    return this.#group.view.join_requests_full ?? false;
+  }
+
+  get awaitsApproval() {
+    return this.#group.view.awaits_approval ?? false;
+  }
+
+  /** The sidecar calls it `request`, which here is a method. */
+  get requestState() {
+    return this.#group.view.request ?? null;
+  }
+
+  get adminsOnly() {
+    return this.#group.view.admins_only ?? false;
+  }
+
+  get hidden() {
+    return [...(this.#group.view.hidden ?? [])];
   }
 
   on(name, listener) {
@@ -295,7 +321,8 @@ export class Room {
   }
 
   async history(options = {}) {
-    const filter = paramsOf(filtersOf("history", options, ["before", "after", "around", "limit", "signal"]));
+    const filter = paramsOf(filtersOf("history", options, ["before", "after", "around", "limit", "signal", "withHidden"]));
+    if (options.withHidden) filter.with_hidden = options.withHidden;
     return await this.#history(options, filter, async (message) => (await this.#checks.message(message)) ?? void options[ON_INVALID]?.(message));
   }
 
@@ -487,6 +514,26 @@ export class Room {
     return this.#group.previewRemove(id, options);
   }
 
+  unhide(id) {
+    return this.#group.unhide(id);
+  }
+
+  setReadOnly(id, readOnly) {
+    return this.#group.setReadOnly(id, readOnly);
+  }
+
+  setAdminsOnly(adminsOnly) {
+    return this.#group.setAdminsOnly(adminsOnly);
+  }
+
+  approve(id) {
+    return this.#group.approve(id);
+  }
+
+  decline(ids) {
+    return this.#group.decline(ids);
+  }
+
   confirm(id) {
     return this.#group.confirm(id);
   }
@@ -513,7 +560,7 @@ export class Room {
 
   async leave(options = {}) {
     checkOptions("leave", options, ["removeFiles"]);
-    return { note: (await this.#end(true, options?.removeFiles)) ?? null };
+    return notesIn(await this.#end(true, options?.removeFiles));
   }
 
   previewLeave() {
@@ -541,6 +588,7 @@ export class Room {
         await this.#requests.hear(event);
         break;
       case "group.changed":
+      case "group.join_request":
         await this.#group.refresh(); // The events behind it wait, so that `people` has the author of each message.
         break;
       case "group.heard":
@@ -606,6 +654,7 @@ export class Room {
       position,
       ...(told.reactions && { edited: told.edited, reactions: told.reactions }),
       ...("changed" in told && { changed: told.changed }),
+      ...("hidden" in told && { hidden: told.hidden }),
     };
   }
 
@@ -620,6 +669,7 @@ export class Room {
     if (before.standing !== this.standing) this.#emit("standing", this.standing);
     this.#emit("people", this.people);
     if (before.person !== this.person) this.#emit("members", this.members);
+    for (const request of this.#group.requestsSince(before)) this.#emit("joinRequest", request);
   }
 
   /** Makes up for events that were lost. `missed` is their number, or null if the sidecar has restarted. */

@@ -1,4 +1,4 @@
-import type { AccountFetchResult, AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorKind, EventOf, EventsSubscribeParams, HistoryParams, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
+import type { AccountFetchResult, AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorKind, EventOf, EventsSubscribeParams, HistoryParams, ResultNote, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
 
 // As in `lib.esnext.disposable`, which a project without `await using` need not have.
 declare global {
@@ -26,6 +26,16 @@ export interface RoomSchema<Data = any, Value = any, DataIn = any, ValueIn = any
   messages?: StandardSchema<Data, DataIn>;
   /** One schema, or one for each prefix of keys. The longest prefix counts, and `~/` stands for anybody's `state.mine`. */
   state?: StandardSchema<Value, ValueIn> | Record<string, StandardSchema>;
+}
+
+/** One matter that the user should know of. Word the codes that you know, and show `message` for the others. With an older sidecar, `code` is `unknown`. */
+export type Note = ResultNote;
+
+/** The warnings of a call. */
+export interface Notes {
+  /** The messages of `notes` in one English text. */
+  note: string | null;
+  notes: Note[];
 }
 
 /** What this node has set for a room. The other members have their own. */
@@ -63,6 +73,8 @@ export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = an
   me?: MemberState;
   /** Join again at the next start, where `remembered` returns the room. */
   remember?: boolean;
+  /** For the admins, if the invitation needs approval: up to 256 bytes, which all members can read. Each join by the invitation replaces it. */
+  greeting?: string;
   /** Tickets or addresses of members to dial. */
   peers?: string[];
   /** Further params of `topic.join`. */
@@ -77,14 +89,14 @@ export interface RoomMember {
   person?: string;
 }
 
-export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "remember"> & {
+export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "remember" | "greeting"> & {
   /** `false` does not offer the group to the `keepers` of the configuration. */
   keeper?: boolean;
 };
 export type RememberedOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<CreateOptions<Data, Value, DataIn, ValueIn>, "peers" | "keeper">;
 
-/** `waiting`: no member has let this node in yet. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. */
-export type RoomStanding = "waiting" | "active" | "removed" | "expired" | "used" | "withdrawn" | "full" | "in_doubt";
+/** `waiting`: no member has let this node in yet. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. `declined`: an admin has turned its request down. */
+export type RoomStanding = "waiting" | "active" | "removed" | "expired" | "used" | "withdrawn" | "full" | "in_doubt" | "declined";
 export type RoomRole = "owner" | "admin" | "member";
 
 /** One human in a group. */
@@ -95,6 +107,8 @@ export interface RoomPerson {
   devices: string[];
   /** Its invitation or link was used more often than allowed: an admin should check who has joined. */
   excess: boolean;
+  /** An admin has forbidden this person to write. */
+  readOnly: boolean;
   /** Only with the option `names`: what the person has given to `setName`, or null. */
   name?: string | null;
 }
@@ -112,12 +126,31 @@ export interface RoomDoubt {
   confirmed: boolean;
 }
 
+/** Somebody who asks to get in, until an admin calls `approve(id)` or `decline(id)`. */
+export interface RoomJoinRequest {
+  /** The device that asks. */
+  id: string;
+  /** A stranger's own words, which prove nothing. Show them only as plain text. */
+  greeting: string;
+  /** The `id` of one of `invitations`. */
+  invitationId: string;
+}
+
+export interface RemoveOptions {
+  /** Removes that device alone. */
+  deviceOnly?: boolean;
+  /** Also hides all that the person wrote, even if they have already gone. Not with `deviceOnly`. */
+  hideMessages?: boolean;
+}
+
 export interface InviteOptions {
   role?: "member" | "keeper";
   /** Only in a group: how many times it can be used. Default 1. */
   uses?: number;
   /** Only in a group: how long it is valid, in milliseconds. Default 7 days. */
   expires?: number;
+  /** Only in a group, and without the options above: it lets anybody ask the admins, and so may be published. It lasts until `withdraw`. */
+  approval?: boolean;
 }
 
 /** An invitation or a link of a group. Its string is not kept. */
@@ -132,6 +165,8 @@ export interface RoomInvitation {
   usedBy: string[];
   /** Another device or a keeper has heard of it. `null`: the sidecar is too old to tell. */
   heard: boolean | null;
+  /** It only lets people ask the admins, and never runs out. */
+  approval: boolean;
   /** Unix time in milliseconds. */
   expiresAt: number;
   state: "open" | "used" | "expired" | "withdrawn";
@@ -181,6 +216,8 @@ export interface RoomMessage<Data = any> {
   reactions?: RoomReaction[];
   /** Only from `messages({ folded: true })`: it is no new message, but was edited or its reactions have changed. */
   changed?: boolean;
+  /** Only from `history({ withHidden: true })`: whether an admin has hidden it. */
+  hidden?: boolean;
 }
 
 export interface RoomReaction {
@@ -237,6 +274,8 @@ export interface HistoryOptions extends MessageFilters {
   around?: string | null;
   /** Default 50. */
   limit?: number;
+  /** Includes the messages that an admin has hidden, and marks them. Not with `search` or `folded`. */
+  withHidden?: boolean;
   /** Cancels a long search. */
   signal?: AbortSignal;
 }
@@ -428,10 +467,12 @@ export interface SharedState<Value = any, ValueIn = any> {
 export interface RoomEvents<Value = any> {
   /** Called at once, and whenever somebody comes, changes or goes. */
   members: RoomMember[];
-  /** Called at once, and whenever `people`, `inDoubt`, `keepers`, `standing` or `hasPersonKey` changes. */
+  /** Called at once, and whenever `people`, `inDoubt`, `keepers`, `standing`, `hasPersonKey`, a ruling or a request to join changes. */
   people: RoomPerson[];
   /** Called at once, and whenever it changes. */
   standing: RoomStanding | null;
+  /** For an admin: a request is new, or has a new greeting. `joinRequests` has those that came before the listener. */
+  joinRequest: RoomJoinRequest;
   /** Another device or a keeper has heard of this device's open invitation with this id. */
   heard: string;
   /** Data has arrived from the device `id`, which is no longer in the group. `revert(id)` writes back the values that it has `replaced`. */
@@ -444,7 +485,7 @@ export interface RoomEvents<Value = any> {
   rejoin: undefined;
   /** This node has caught up with its neighbours. */
   synced: Pick<Synced, "complete" | "older">;
-  /** An author, or this node, has taken a message back. Reading with `past` or `after` reports earlier ones too. */
+  /** An author, or this node, has taken a message back, or an admin has hidden it. Reading with `past` or `after` reports earlier ones too. */
   retracted: { id: string; author: string; person?: string };
   /** A read mark may have moved, here or on another device of this person. */
   marked: undefined;
@@ -481,6 +522,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   readonly settings: RoomSettings | null;
   /** What the sidecar has warned of at the last join, in English. */
   readonly note: string | null;
+  /** The same, with a code for each matter. */
+  readonly notes: Note[];
   /** Eight digits to compare with a member: if they differ, so does the name or the password. Do not log them. null with an older sidecar. */
   readonly fingerprint: string | null;
   /** Everybody who is here, this node first. */
@@ -506,6 +549,18 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   readonly pendingHandovers: string[];
   /** Persons without a device, who can return by their key until you `remove` them. `people` fires when it changes. */
   readonly away: Pick<RoomPerson, "person" | "role">[];
+  /** For an admin: who asks to get in. `people` fires when this or one of the next five changes. */
+  readonly joinRequests: RoomJoinRequest[];
+  /** For an admin: further requests are turned away until some are decided. */
+  readonly joinRequestsFull: boolean;
+  /** This node waits for an admin's decision. */
+  readonly awaitsApproval: boolean;
+  /** While `awaitsApproval`: `held` once a member or keeper has the request, and `busy` if their lists are full. The node keeps asking. */
+  readonly requestState: "unsent" | "held" | "busy" | null;
+  /** Only admins can post, edit and write shared keys. */
+  readonly adminsOnly: boolean;
+  /** The former members whose messages are hidden. */
+  readonly hidden: string[];
   /** It needs the option `state`, or an invitation to a room with it. */
   readonly state: SharedState<Value, ValueIn>;
   /** Returns a function that removes the listener. */
@@ -514,7 +569,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   setMe(me: MemberState): Promise<void>;
   /** Stores the name of this node's person for all members; null removes it. It needs the option `names`, and waits for `admitted`. */
   setName(name: string | null): Promise<void>;
-  /** Returns a person's stored name, also after a removal. Outside a group it takes a member's id. */
+  /** Returns a person's stored name, also after a removal, unless the person is `hidden`. Outside a group it takes a member's id. */
   nameOf(person: string): Promise<string | null>;
   /** Changes a group's `name` for all members; null restores the first one. Any member can. It needs the option `names`. */
   rename(name: string | null): Promise<void>;
@@ -586,11 +641,13 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   blob(file: SharedFile, options?: Pick<FetchOptions, "onProgress" | "signal" | "wait">): Promise<Blob>;
   /** Downloads a file, and returns a `blob:` URL for `<img>`, `<audio>` or `<video>`. Other files, also SVG, can only be saved from it. */
   url(file: SharedFile, options?: UrlOptions): Promise<string>;
+  /** With `withNotes`, it also returns the id for `withdraw`, and what to tell the user before an invitation with `approval` is published. */
+  invite(options: InviteOptions & { withNotes: true }): Promise<Notes & { invitation: string; id: string | null }>;
   /** Returns a string for `join`. That of a private room is a secret. */
   invite(options?: InviteOptions | "member" | "keeper"): Promise<string>;
   /**
    * Resolves when a member has let this node into the group, and in other rooms at once. Fails with `invitation_used`,
-   * `invitation_expired`, `invitation_withdrawn` or `removed`; after `timeoutMs` (60 s, may be `Infinity`) with `not_admitted`.
+   * `invitation_expired`, `invitation_withdrawn`, `join_declined` or `removed`; after `timeoutMs` (60 s, may be `Infinity`) with `not_admitted`.
    */
   admitted(options?: { timeoutMs?: number }): Promise<void>;
   /** Returns a secret string for `join`, with which one more device becomes this node's person. With `privateMessages`, it also gets the earlier conversations. */
@@ -598,27 +655,37 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** Returns a group's invitations and links, whoever has made them. */
   invitations(): Promise<RoomInvitation[]>;
   /** Withdraws one of `invitations`. `note` is a warning in English. */
-  withdraw(id: string): Promise<{ note: string | null }>;
+  withdraw(id: string): Promise<Notes>;
   /** Removes a keeper, or a person by its id or that of a device; with `deviceOnly` that device alone. `note` is a warning in English. */
-  remove(id: string, options?: { deviceOnly?: boolean }): Promise<{ note: string | null }>;
+  remove(id: string, options?: RemoveOptions): Promise<Notes>;
   /** Returns the note that `remove` would give, and changes nothing. */
-  previewRemove(id: string, options?: { deviceOnly?: boolean }): Promise<{ note: string | null }>;
+  previewRemove(id: string, options?: RemoveOptions): Promise<Notes>;
+  /** Shows the messages of one of `hidden` again. The person stays removed. */
+  unhide(id: string): Promise<Notes>;
+  /** Forbids a member to write, or with `false` allows it again. An old or modified app can still write. */
+  setReadOnly(id: string, readOnly?: boolean): Promise<Notes>;
+  /** Lets only admins post, or with `false` everybody again. An old or modified app can still post. */
+  setAdminsOnly(adminsOnly?: boolean): Promise<Notes>;
+  /** Lets in one of `joinRequests`, who need not be online. */
+  approve(id: string): Promise<Notes>;
+  /** Turns down one of `joinRequests`, or a list of them. Only a personal invitation then lets those devices in. */
+  decline(ids: string | readonly string[]): Promise<Notes>;
   /** Brings back one of `inDoubt`. `note` is a warning in English. */
-  confirm(id: string): Promise<{ note: string | null }>;
+  confirm(id: string): Promise<Notes>;
   /** Gets this group one of the configuration's `keepers`. It returns at once, and `keepers` changes later. */
-  enrol(): Promise<{ note: string | null }>;
+  enrol(): Promise<Notes>;
   /** Writes back the values that late writes of `id` have replaced or deleted. */
   revert(id: string): Promise<{ restored: number; skipped: number }>;
   /** Only the owner can. `id` is that of a person or of one of its devices. */
   setRole(id: string, role: "admin" | "member"): Promise<Noted>;
   /** Returns the note that `setRole` would give, and changes nothing. */
-  previewSetRole(id: string, role: "admin" | "member"): Promise<{ note: string | null }>;
+  previewSetRole(id: string, role: "admin" | "member"): Promise<Notes>;
   /** Returns a secret that never expires, with which `join` restores this person. `forget` also erases the key here: save it first. */
   exportKey(options?: { forget?: boolean }): Promise<string>;
   /** Leaves for good and deletes the history; this device is then no longer a member of a group. To keep the history, close the node instead. `removeFiles` also frees the room's files in the store. */
   leave(options?: { removeFiles?: boolean }): Promise<Noted>;
   /** Returns the note that `leave` would give as far as it is known now, and changes nothing. */
-  previewLeave(): Promise<{ note: string | null }>;
+  previewLeave(): Promise<Notes>;
   /** `await using` ends the iterators and deletes nothing. It pauses the topic until the next `join`, unless that is remembered or open in another window. */
   [Symbol.asyncDispose](): Promise<void>;
 }
@@ -665,10 +732,11 @@ export interface AccountRoomInfo {
   /** Whether the secret brings the person's key back. */
   recoverable: boolean;
   note: string | null;
+  notes: Note[];
 }
 
 /** `note` is a warning in English. `void` lets programs go on passing the call where a `Promise<void>` is expected. */
-export type Noted = { note: string | null } & void;
+export type Noted = Notes & void;
 
 export interface AccountInfo {
   /** Null without an account. */
@@ -677,6 +745,7 @@ export interface AccountInfo {
   name: string | null;
   /** Explains an obstacle, in English. */
   note: string | null;
+  notes: Note[];
   devices: AccountDeviceInfo[];
   /** The keepers of the account itself. */
   keepers: string[];
@@ -688,6 +757,8 @@ export interface Account<Value = any> {
   /** A map of up to 1 MiB that the person's devices share. It is not for secrets. */
   readonly settings: Omit<SharedState<Value>, "mine">;
   get(): Promise<AccountInfo>;
+  /** With `withNotes`, it also returns the warnings. */
+  create(options: { privateMessages?: boolean; name?: string; withNotes: true }): Promise<Notes & { recovery: string }>;
   /** Makes an account with this device's groups, and returns its recovery secret, which nobody stores. `privateMessages` (true) hands earlier conversations to new devices. */
   create(options?: { privateMessages?: boolean; name?: string }): Promise<string>;
   /** Allows `link`, `remove` and `release` for ten minutes. */
@@ -709,9 +780,9 @@ export interface Account<Value = any> {
   /** Lets a `held` device get groups again. */
   release(deviceId: string): Promise<void>;
   /** Leaves the account and keeps the groups. `note` is a warning in English. */
-  leave(): Promise<{ note: string | null }>;
+  leave(): Promise<Notes>;
   /** Returns the note that `leave` would give, and changes nothing. */
-  previewLeave(): Promise<{ note: string | null }>;
+  previewLeave(): Promise<Notes>;
   /** Names the person in all groups with the option `names`, except where they have a different name. */
   setName(name: string | null): Promise<void>;
 }
@@ -764,7 +835,7 @@ export interface Rooms {
   /** Resolves when the sidecar has the subscription. Each call is a feed of its own, which goes on after a restart with `restarted`, whatever the filter. `signal` ends it. */
   subscribe<Type extends string = string>(filter?: EventFilter<Type>, options?: { signal?: AbortSignal }): Promise<EventFeed<EventOf<Type>>>;
   /** Writes the profile into one file. `files` adds the stored files, and `overwrite` replaces an earlier backup. */
-  backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; damaged: boolean; kept_as: string | null }>;
+  backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; notes: Note[]; damaged: boolean; kept_as: string | null }>;
   /** Waits for the writes that are on their way, ends the iterators and stops the sidecar. It leaves no room and deletes nothing. */
   close(): Promise<void>;
   /** `await using` closes the node. */

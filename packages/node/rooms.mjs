@@ -5,14 +5,15 @@ import { SharedBound } from "./early.mjs";
 import { clearFiles } from "./files.mjs";
 import { explainGroups, GROUP_TYPES } from "./group.mjs";
 import { Joins } from "./joins.mjs";
+import { notesIn, withNotes } from "./notes.mjs";
 import { Notifications } from "./notifications.mjs";
-import { explainDryRun, isUnknown } from "./older.mjs";
+import { explainDryRun, explainModeration, isUnknown } from "./older.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
 import { isLikelyMistake, joinParams, localOptions, paramsOf, warnIfPublic } from "./room_options.mjs";
 import { settingsOf } from "./settings.mjs";
 import { explainJoin } from "./state.mjs";
-import { checkOptions, warn } from "./warnings.mjs";
+import { checkOptions, warn, warnOfNotes } from "./warnings.mjs";
 
 const TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch", "blob.*"];
 const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
@@ -175,7 +176,7 @@ export class Rooms {
 
   async backup(path, options = {}) {
     // The sidecar refuses an unknown option, so a misspelt password cannot leave the backup unencrypted.
-    return await this.call("profile.backup", { ...options, path: this.#host.absolute(path) });
+    return withNotes(await this.call("profile.backup", { ...options, path: this.#host.absolute(path) }));
   }
 
   async close() {
@@ -293,7 +294,7 @@ export class Rooms {
       await this.call("topic.leave", { topic_id: joined.topic_id, forget: joined.access === "public" });
       throw new Error(`this room has access ${entry.room.access}: leave it first`);
     }
-    entry.room.note = null;
+    Object.assign(entry.room, notesIn(null));
     entry.isOwn ||= isOwn;
     entry.inside.use(local);
     entry.joins.add(used, joined);
@@ -325,7 +326,7 @@ export class Rooms {
         last = { params, joined: await this.#ask(params, follow) };
         if (last.joined.follow) loops.followed(run, last.joined.follow);
         else if (last.joined.created) loops.release(); // Somebody has left the topic, which ends its cursors.
-        this.#note(entry, last.joined.note);
+        this.#note(entry, last.joined);
       } catch (error) {
         if (error.kind !== "access_mismatch") throw error; // Another of the joins may hold the key.
       }
@@ -343,10 +344,10 @@ export class Rooms {
     loops.followed(run, await this.call("topic.follow", { topic_id: room.id, ...this.#named(0, loops.release()) }));
   }
 
-  async #update(entry, { topic_id, presence, note, history, standing }) {
+  async #update(entry, { topic_id, presence, note, notes, history, standing }) {
     entry.inside.loops.limit(history);
     if (history?.forever && !this.#host.Streams) entry.inside.loops.mayFollow = this.#mayFollow ||= await this.#tryFollow();
-    this.#note(entry, note);
+    this.#note(entry, { note, notes });
     if (standing) await entry.inside.group.read();
     await entry.inside.names.refresh();
     // A page may be allowed to join, but not to list.
@@ -367,11 +368,11 @@ export class Rooms {
     return this.call("topic.follow", {}).catch((error) => error.kind === "invalid_params");
   }
 
-  #note({ room, notes }, note) {
-    if (!note) return;
-    room.note = note;
-    if (!notes.has(note)) warn(note);
-    notes.add(note);
+  #note({ room, notes }, joined) {
+    if (!joined.note) return;
+    Object.assign(room, notesIn(joined));
+    if (!notes.has(room.note)) warnOfNotes(room);
+    notes.add(room.note);
   }
 
   /** Falls back from the defaults of rooms where they cannot apply: a keeper, or a topic joined with another size. */
@@ -396,7 +397,7 @@ export class Rooms {
         return this.#ask({ ...attempt, [name]: undefined }, follow);
       }
       explainJoin(error);
-      if (!isUnknown(error, "access")) throw error;
+      if (!isUnknown(error, "access")) explainModeration(error);
       return this.#ask({ ...attempt, access: undefined });
     });
     if ("presence" in joined) return joined;
@@ -480,10 +481,9 @@ export class Rooms {
             const left = await (forget ? this.call("topic.leave", { topic_id, forget }) : this.#pause(entry)).catch((error) => {
               if (error.kind !== "unknown_topic") throw error;
             });
-            entry.room.note = left?.note ?? null;
-            if (left?.note) warn(left.note);
+            warnOfNotes(Object.assign(entry.room, notesIn(left)));
             if (removeFiles) await clearFiles(this.call, () => this.#all("blob.list", {}, "blobs"), entry.room);
-            return left?.note;
+            return left;
           }),
         previewLeave: async () => {
           // The note counts the writes that are still on their way to the sidecar, as `leave` waits for them.
@@ -491,7 +491,7 @@ export class Rooms {
           requireJoined();
           // `inTopic` would join a topic again that another window has left.
           const told = await this.call("topic.leave", { topic_id, dry_run: true }).catch((error) => (error.kind === "unknown_topic" ? null : explainDryRun(error)));
-          return { note: told?.note ?? null };
+          return notesIn(told);
         },
       },
       joined,

@@ -7,6 +7,13 @@ export function warn(text) {
   else console.warn(`kukuri: ${text}`);
 }
 
+/** Warns of a result's `note`. In Node, the warning has the `notes`. */
+export function warnOfNotes({ note, notes }) {
+  if (!note) return;
+  if (globalThis.process?.emitWarning) process.emitWarning(Object.assign(new Error(note), { name: "KukuriWarning", notes }));
+  else warn(note);
+}
+
 /** Warns once for each `cause`. */
 export function warnOnce(text, cause = text) {
   if (warned.has(cause) || warned.size >= MAX_WARNED) return;
