@@ -39,6 +39,7 @@ export class RoomProvider extends ObservableV2 {
   #retry;
   #ownAwareness;
   #destroyed;
+  #ruling = null;
 
   constructor(room, doc, { awareness, onError = console.error, warnOfSubdocs = true } = {}) {
     super();
@@ -58,6 +59,7 @@ export class RoomProvider extends ObservableV2 {
       room.on("gap", () => this.#meetAgain()),
       room.on("rejoin", () => this.#store.open().then(() => this.#meetAgain())),
     ];
+    if ("ruling" in room) this.#stops.push(room.on("people", () => this.#followRuling()));
     this.#messages = room.messages({ past: true });
     this.#read().catch(onError);
   }
@@ -100,6 +102,13 @@ export class RoomProvider extends ObservableV2 {
     } catch (error) {
       this.#onError(error); // from a listener
     }
+  }
+
+  /** Yjs cannot take a refused edit back, and later ones build on it, so it is passed on once writing is allowed again. */
+  #followRuling() {
+    const isLifted = this.#ruling && !this.#room.ruling;
+    this.#ruling = this.#room.ruling;
+    if (isLifted) void this.#store.open().then(() => this.#meetAgain());
   }
 
   #onSubdocs = () => {
@@ -221,6 +230,7 @@ export class RoomProvider extends ObservableV2 {
       if (this.#met.size > 0 && sent.some((one) => one?.state === "alone")) this.#meetSoon();
     } catch (error) {
       if (this.#stops.length === 0) return;
+      if (error.details?.ruling && (kind !== UPDATE || to)) return; // Somebody who only reads has lost no edit.
       if (error.kind && !error.retryable) return this.#onError(error);
       // The document itself still holds the update, and comparing documents passes it on.
       this.#meetSoon();

@@ -12,7 +12,7 @@ import type {
   MethodWithoutParams,
   ProviderRequestEvent,
 } from "./schema.d.cts";
-import type { EventFilter, Rooms } from "./rooms.d.cts";
+import type { EventFilter, Note, Rooms } from "./rooms.d.cts";
 
 export type * from "./rooms.d.cts";
 export type * from "./schema.d.cts";
@@ -209,7 +209,7 @@ export interface Kukuri extends Rooms, Pick<KeptSidecar, "call" | "provide"> {
 export declare const Kukuri: {
   open(options: OpenOptions): Promise<Kukuri>;
   /** Makes the profile of `app`, or one in `dataDir`, from a backup. Call it before `open`: it never replaces a profile. `storageKey` seals it at once. */
-  restore(path: string, options: Partial<OpenOptions> & { password?: string; newDevice?: boolean }): Promise<{ warnings: string[] }>;
+  restore(path: string, options: Partial<OpenOptions> & { password?: string; newDevice?: boolean }): Promise<{ warnings: string[]; notes: Note[] }>;
 };
 
 /** A DHT on 127.0.0.1, in which rooms meet by name without the internet. */

@@ -7,6 +7,7 @@ export const GROUP_TYPES = ["group.*"]; // a pattern, as not every sidecar has e
 const LONGEST_WAIT_MS = 300_000;
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
 const NOT_ADMITTED = { code: 1330, kind: "not_admitted", message: "no member has let this device in yet: one must be online", retryable: true };
+const NOT_APPROVED = { ...NOT_ADMITTED, message: "no admin has approved this device yet, which can take days: wait with timeoutMs: Infinity" };
 
 /** Objects of other rooms have no `person`, so they stay equal to those that programs have stored. */
 export const personOf = ({ person }) => (person ? { person } : {});
@@ -89,7 +90,7 @@ export class Group {
         throw error;
       }
     } while (performance.now() < end);
-    throw this.#node.errorOf("group.wait", NOT_ADMITTED);
+    throw this.#node.errorOf("group.wait", this.view.awaits_approval ? NOT_APPROVED : NOT_ADMITTED);
   }
 
   async invite(options = {}, more = {}) {

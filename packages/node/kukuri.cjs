@@ -65,7 +65,8 @@ const Kukuri = {
     const options = Object.fromEntries(SPAWN_OPTIONS.map((name) => [name, given[name]]));
     const sidecar = Sidecar.spawn(given.storageKey ? forStorageKey(options) : options);
     try {
-      return await sidecar.call("profile.restore", { ...params, new_device: newDevice });
+      const restored = await sidecar.call("profile.restore", { ...params, new_device: newDevice });
+      return { ...restored, notes: restored.notes ?? restored.warnings.map((message) => ({ code: "unknown", message, values: {} })) }; // as in notes.mjs
     } finally {
       await sidecar.close();
     }

@@ -177,6 +177,12 @@ export class Room {
     return this.#group.view.admins_only ?? false;
   }
 
+  get ruling() {
+    const { people, person, role } = this.#group.view;
+    if (people.some((one) => one.person === person && one.readOnly)) return "read_only";
+    return this.adminsOnly && role === "member" ? "admins_only" : null;
+  }
+
   get hidden() {
     return [...(this.#group.view.hidden ?? [])];
   }

@@ -549,7 +549,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   readonly pendingHandovers: string[];
   /** Persons without a device, who can return by their key until you `remove` them. `people` fires when it changes. */
   readonly away: Pick<RoomPerson, "person" | "role">[];
-  /** For an admin: who asks to get in. `people` fires when this or one of the next five changes. */
+  /** For an admin: who asks to get in. `people` fires when this or one of the next six changes. */
   readonly joinRequests: RoomJoinRequest[];
   /** For an admin: further requests are turned away until some are decided. */
   readonly joinRequestsFull: boolean;
@@ -559,6 +559,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   readonly requestState: "unsent" | "held" | "busy" | null;
   /** Only admins can post, edit and write shared keys. */
   readonly adminsOnly: boolean;
+  /** The ruling that keeps this device from posting, or null. */
+  readonly ruling: "read_only" | "admins_only" | null;
   /** The former members whose messages are hidden. */
   readonly hidden: string[];
   /** It needs the option `state`, or an invitation to a room with it. */

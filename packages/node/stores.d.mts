@@ -3,7 +3,7 @@
  * Equal arguments give the same store. A store of a room that is null stays `loading`.
  * @module
  */
-import type { Account, AccountInfo, CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
+import type { Account, AccountInfo, CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
 
 /** `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
 export type Status = { status: "loading" | "ready" | "not_admitted"; error: null } | { status: "failed"; error: Error & { kind?: string } };
@@ -53,7 +53,7 @@ export interface RoomsActions<Data = any, Value = any, DataIn = any, ValueIn = a
 }
 
 /** `mine` is that of the room's `state`. */
-export type RoomInfo = Pick<Room, "name" | "standing" | "person" | "role" | "inDoubt" | "away"> & { mine: string };
+export type RoomInfo = Pick<Room, "name" | "standing" | "person" | "role" | "inDoubt" | "away" | "awaitsApproval" | "requestState" | "adminsOnly" | "ruling" | "hidden"> & { mine: string };
 export type SyncInfo = Pick<Synced, "state" | "complete" | "older" | "unsent"> & { progress: { fetched: number; expected: number } | null };
 export type FileProgress = { progress: { bytes: number; size: number } | null };
 export type AccountActions = Omit<Account, "get" | "settings">;
@@ -90,7 +90,9 @@ export declare function entryStore<Value = any>(room: MaybeRoom<any, Value>, key
 export declare function membersStore(room: MaybeRoom): Store<Snapshot<readonly RoomMember[]>>;
 /** A group's people, online or not. */
 export declare function peopleStore(room: MaybeRoom): Store<Snapshot<readonly RoomPerson[]>>;
-/** The name of a group's person, also after a removal, or outside a group that of a member. It needs the option `names`. */
+/** For an admin: who asks to get in. With `isFull`, further requests are turned away. */
+export declare function joinRequestsStore(room: MaybeRoom): Store<Snapshot<readonly RoomJoinRequest[], { isFull: boolean }>>;
+/** The name of a group's person, also after a removal without hiding, or outside a group that of a member. It needs the option `names`. */
 export declare function nameStore(room: MaybeRoom, person: string | null | undefined): Store<Snapshot<string | null>>;
 /** Whether this device has caught up with the members that are online. It needs `history` or `state`. */
 export declare function syncStore(room: MaybeRoom): Store<Snapshot<SyncInfo | undefined>>;

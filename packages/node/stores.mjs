@@ -117,8 +117,8 @@ export function offlineStore(node) {
 export function roomStore(given) {
   return storeOf(given, "room", { data: /** @type {Api.RoomInfo | undefined} */ (undefined) }, ({ get, set, defer }, room) => {
     const show = () => {
-      const { name, standing, person, role, inDoubt, away } = room;
-      set({ data: reuse(get().data, { name, standing, person, role, inDoubt, away, mine: room.state.mine }) });
+      const { name, standing, person, role, inDoubt, away, awaitsApproval, requestState, adminsOnly, ruling, hidden } = room;
+      set({ data: reuse(get().data, { name, standing, person, role, inDoubt, away, awaitsApproval, requestState, adminsOnly, ruling, hidden, mine: room.state.mine }) });
     };
     for (const event of /** @type {const} */ (["name", "standing", "people", "members"])) defer(room.on(event, show));
   });
@@ -178,6 +178,13 @@ export const membersStore = (room) => listStore(room, "members", "id");
 
 /** @type {typeof Api.peopleStore} */
 export const peopleStore = (room) => listStore(room, "people", "person");
+
+/** @type {typeof Api.joinRequestsStore} */
+export function joinRequestsStore(given) {
+  return storeOf(given, "join requests", { ...NO_ITEMS, isFull: false }, ({ get, set, defer }, room) => {
+    defer(room.on("people", () => set({ data: reuseItems(get().data, room.joinRequests, "id"), isFull: room.joinRequestsFull })));
+  });
+}
 
 /** @type {typeof Api.nameStore} */
 export function nameStore(given, person) {

@@ -7,6 +7,8 @@ import type { Room } from "./rooms.d.cts";
 export interface BindingError extends Error {
   /** `invalid`, `row_deleted`, `row_hidden`, `row_id`, `row_too_large`, or the kind of the sidecar's error. `altered` and `unknown_middleware` are warnings. */
   kind?: string;
+  /** Those of the sidecar's error, such as the `ruling` of `not_permitted`. */
+  details?: Record<string, unknown> | undefined;
   /** What was rolled back. The keys lack the prefix, and `undefined` is a deletion. */
   changes?: [key: string, value: unknown][];
 }

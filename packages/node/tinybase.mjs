@@ -61,7 +61,7 @@ export async function bindStore(store, room, options = {}) {
     for (const { key } of changes) rows.dirty.add(homeOf(key));
     queueMicrotask(paint);
     // Several writes can fail with the same object.
-    const error = Object.assign(new Error(cause.message, { cause }), { kind: cause.kind, changes: changes.map(({ key, value }) => [key, value]) });
+    const error = Object.assign(new Error(cause.message, { cause }), { kind: cause.kind, details: cause.details, changes: changes.map(({ key, value }) => [key, value]) });
     failure ??= error;
     report(error);
   }

@@ -12,6 +12,7 @@ const OUTSIDE = {
   expired: ["This invitation has expired", "Ask for a new one."],
   used: ["This invitation was already used", "Ask for a new one."],
   withdrawn: ["This invitation was withdrawn", "Ask for a new one."],
+  declined: ["Your request was declined", "Only a personal invitation lets you in."],
   full: ["This board is full", "Somebody has to leave before you can join."],
   in_doubt: ["Waiting for the board's owner", "The owner has to confirm that you belong here."],
 } as const;

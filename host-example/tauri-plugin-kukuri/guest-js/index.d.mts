@@ -6,7 +6,7 @@ import type {
   Methods as AllMethods,
   MethodWithoutParams,
 } from "./schema.d.ts";
-import type { Rooms } from "./rooms.d.cts";
+import type { Note, Rooms } from "./rooms.d.cts";
 
 export type * from "./rooms.d.cts";
 export type * from "./schema.d.ts";
@@ -52,7 +52,7 @@ export declare const Kukuri: {
    * Unpacks a backup, which becomes the profile when the app next starts. The present profile is then moved into
    * `<dataDir>.profiles`. It needs `kukuri:restore` and a granted path.
    */
-  restore(path: string, options?: { password?: string; newDevice?: boolean }): Promise<{ warnings: string[] }>;
+  restore(path: string, options?: { password?: string; newDevice?: boolean }): Promise<{ warnings: string[]; notes: Note[] }>;
 };
 
 /** Where a page is in its events: `seq` counts anew in each run of the sidecar. */

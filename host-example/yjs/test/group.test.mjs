@@ -123,3 +123,23 @@ test("a subdocument is warned of, and travels in a room of its own", LIMIT, asyn
   const { text } = edit(t, await admit(chapter), RoomProvider, parts.get("one"));
   await until(() => text.toString() === "tea");
 });
+
+test("a read-only member reads without errors, and a refused edit waits until the ruling is lifted", { ...LIMIT, skip: Boolean(release) }, async (t) => {
+  const group = await ada.create("ruled");
+  const room = await admit(group);
+  await group.setReadOnly(room.person);
+  await until(() => room.ruling === "read_only");
+  const [ours, doc, errors] = [edit(t, group), new Y.Doc(), []];
+  const provider = new RoomProvider(room, doc, { onError: (error) => errors.push(error) });
+  t.after(() => provider.destroy());
+  provider.awareness.setLocalStateField("cursor", 1);
+  ours.text.insert(0, "rules");
+  await until(() => doc.getText().toString() === "rules");
+  assert.deepEqual(errors, []);
+
+  doc.getText().insert(5, " and more");
+  await assert.rejects(provider.flush(), { kind: "not_permitted" });
+  assert.deepEqual([errors[0].details.ruling, ours.text.toString()], ["read_only", "rules"]);
+  await group.setReadOnly(room.person, false);
+  await until(() => provider.isKept && ours.text.toString() === "rules and more");
+});

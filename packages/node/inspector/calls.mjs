@@ -41,6 +41,13 @@ const shownRoom = (topic) => ({
   hasState: Boolean(topic.shared_state),
 });
 
+/** An older sidecar has none of these. @param {Row} group */
+const moderationOf = ({ hidden = [], join_requests = [], ...group }) => ({
+  ...pick(group, "admins_only awaits_approval request join_requests_full"),
+  hidden,
+  join_requests: join_requests.map((/** @type {Row} */ one) => pick(one, "endpoint_id greeting")),
+});
+
 /** @type {Record<string, (asked: Asked) => Promise<unknown>>} */
 export const CALLS = {
   async overview({ call }) {
@@ -64,16 +71,17 @@ export const CALLS = {
     const [topic] = (await call("topic.list", { topic_ids: [query.room] })).topics;
     const self = topic?.presence ? [pick({ endpoint_id: node.id, ...topic.presence }, "endpoint_id state")] : [];
     const present = topic?.presence ? await list(inRoom, "topic.members", "members", (member) => pick(member, "endpoint_id person state")) : { rows: [] };
-    const { people = [] } = topic?.standing ? await inRoom("group.members") : {};
+    const group = topic?.standing ? await inRoom("group.members") : {};
+    const { people = [] } = group;
     const nameAt = async (/** @type {string} */ key) => {
       const { value_b64 } = topic?.standing && topic.shared_state && topic.access !== "keeper" ? await inRoom("state.get", { key }) : { value_b64: null };
       return value_b64 ? content(value_b64) : undefined;
     };
     const shown = [];
     for (const [index, one] of people.entries()) {
-      shown.push({ ...pick(one, "person role"), devices: one.devices, name: index < NAMED_PEOPLE ? await nameAt(`~${one.person}/${NAME_KEY}`) : undefined });
+      shown.push({ ...pick(one, "person role read_only"), devices: one.devices, name: index < NAMED_PEOPLE ? await nameAt(`~${one.person}/${NAME_KEY}`) : undefined });
     }
-    return { ...present, rows: [...self, ...present.rows], people: shown, name: await nameAt(NAME_KEY) };
+    return { ...present, rows: [...self, ...present.rows], people: shown, name: await nameAt(NAME_KEY), ...moderationOf(group) };
   },
 
   async messages({ inRoom, query: { search, before } }) {

@@ -69,5 +69,6 @@ export function shownEvent(event) {
   const shown = pick(event, EVENT_FIELDS);
   if (event.payload_b64) shown.payload = event.type === "topic.message" ? content(event.payload_b64) : HIDDEN;
   if (event.type === "state.changed") shown.keys = textOf(event.entries.map((/** @type {Row} */ { key }) => key));
+  if (event.type === "group.join_request") shown.greetings = textOf(event.join_requests.map((/** @type {Row} */ { greeting }) => greeting));
   return shown;
 }

@@ -42,6 +42,19 @@ const failIn = (/** @type {Element} */ parent) => (/** @type {string} */ message
 const scroll = () => el("div", { className: "scroll" });
 const bar = (/** @type {Node[]} */ ...children) => el("div", { className: "bar" }, ...children);
 
+/** Draws a group's rulings and requests to join. @param {Row} found */
+function moderation({ admins_only, awaits_approval, request, join_requests, join_requests_full, hidden }) {
+  const requests = join_requests.map((/** @type {Row} */ one) => [code(one.endpoint_id.slice(0, 8)), code(one.greeting)]);
+  const persons = hidden.map((/** @type {string} */ person) => [code(person.slice(0, 8))]);
+  return [
+    admins_only && note("Only admins can post."),
+    awaits_approval && note(`This device waits for an admin's approval. Its request: ${request}.`),
+    requests.length > 0 && table(["Asks to join", "Greeting"], requests, ""),
+    join_requests_full && note("The list of requests is full, so further ones are turned away."),
+    persons.length > 0 && table(["Persons whose messages are hidden"], persons, ""),
+  ].filter(Boolean);
+}
+
 /** @type {Record<string, Tab>} */
 const TABS = {
   Messages({ ask, room, stamp: heard, nameOf }, signal) {
@@ -88,11 +101,11 @@ const TABS = {
     async function work() {
       const found = await ask("people", {}, signal);
       const present = new Map(found.rows.map((/** @type {Row} */ one) => [one.endpoint_id, one.state]));
-      const roles = new Map(found.people.flatMap((/** @type {Row} */ one) => one.devices.map((/** @type {string} */ id) => [id, one.role])));
+      const roles = new Map(found.people.flatMap((/** @type {Row} */ one) => one.devices.map((/** @type {string} */ id) => [id, one.read_only ? `${one.role}, read-only` : one.role])));
       const lines = [...new Set([...roles.keys(), ...present.keys()])].map((id) => {
         return [nameOf(id), code(id.slice(0, 8)), roles.get(id), state(present.has(id) ? "online" : "away"), code(JSON.stringify(present.get(id)) ?? "")];
       });
-      put(list, table(["Name", "Device", "Role", "State", "Presence"], lines, "This room has no presence, so it does not know its people."), cut(found));
+      put(list, table(["Name", "Device", "Role", "State", "Presence"], lines, "This room has no presence, so it does not know its people."), cut(found), ...moderation(found));
     }
     void poll(signal, work, failIn(list));
     return [list];

@@ -87,14 +87,19 @@ export const SETS = {
       "call"
     ],
     "methods": [
+      "group.approve",
       "group.confirm",
       "group.create",
+      "group.decline",
       "group.enrol",
       "group.export",
       "group.invite",
       "group.remove",
       "group.revert",
+      "group.set_admins_only",
+      "group.set_read_only",
       "group.set_role",
+      "group.unhide",
       "group.withdraw"
     ]
   },

@@ -15,6 +15,7 @@ const BY_KIND = {
   invitation_expired: "This invitation has expired. Ask for a new one.",
   invitation_used: "This invitation has been used. Ask for a new one.",
   invitation_withdrawn: "This invitation was withdrawn. Ask for a new one.",
+  join_declined: "An admin has declined your request to join.",
   keychain_error: "The keychain cannot be read. Unlock it, and try again.",
   limit_reached: "The app has reached a limit. Try again later.",
   member_absent: "This member cannot be reached just now.",
@@ -40,8 +41,14 @@ const BY_KIND = {
   unknown_message: "This message no longer exists.",
   wrong_password: "The password is wrong.",
 };
+/** @type {Record<string, string>} */
+const BY_RULING = {
+  admins_only: "Only admins can post in this group.",
+  read_only: "An admin has turned off writing for you in this group.",
+};
 /** The params that users type or paste. @type {Record<string, string>} */
 const BY_PATH = {
+  greeting: "This greeting is too long.",
   invitation: "This is not an invitation that the app can use. Copy all of it, or ask for a new one.",
   name: "This name cannot be used. Choose a short one.",
   recovery: "This is not your secret. Check that it is complete and has no typing mistake.",
@@ -53,6 +60,7 @@ export function userMessage(error) {
   const { name, message, kind, details, issues } = Object(error);
   if (issues) return "This cannot be saved in its present form.";
   if (kind === "not_permitted" && details?.needs === "recovery") return "This needs the secret of your account.";
+  if (kind === "not_permitted" && BY_RULING[details?.ruling]) return BY_RULING[details.ruling];
   // A plain Error is most likely the app's own, which is worded for its users.
   return BY_KIND[kind] ?? BY_PATH[details?.path] ?? ((!kind && name === "Error" && message) || UNEXPECTED);
 }

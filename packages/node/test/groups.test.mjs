@@ -44,7 +44,7 @@ test("the inviter learns that a member has heard of an invitation", LIMIT, async
 test("a newcomer is let in, everything names its person, and an admin removes it", LIMIT, async (t) => {
   const [one, two] = await Promise.all([open(t, "ada"), open(t, "ben")]);
   const ada = await one.create("family", { me: { name: "Ada" } });
-  assert.deepEqual(ada.people, [{ person: ada.person, role: "owner", devices: [one.id], excess: false }]);
+  assert.deepEqual(ada.people, [{ person: ada.person, role: "owner", devices: [one.id], excess: false, readOnly: false }]);
   assert.deepEqual([ada.name, ada.standing, ada.role, ada.hasPersonKey, ada.keepers], ["family", "active", "owner", true, []]);
   await ada.send("before");
   const ben = await enter(two, await ada.invite());
@@ -85,7 +85,7 @@ test("a newcomer waits through a restart, and learns what is wrong with its invi
   const ada = await one.create("club");
   const withdrawn = await ada.invite({ uses: 3, expires: 60_000 });
   const [{ id, expiresAt, ...listed }] = await ada.invitations();
-  assert.deepEqual(listed, { role: "member", person: ada.person, uses: 3, usedBy: [], state: "open", heard: false });
+  assert.deepEqual(listed, { role: "member", person: ada.person, uses: 3, usedBy: [], state: "open", heard: false, approval: false });
   assert.ok(Math.abs(expiresAt - Date.now() - 60_000) < 30_000);
   await ada.withdraw(id);
   await assert.rejects(ada.invite({ expires: Infinity }), TypeError);

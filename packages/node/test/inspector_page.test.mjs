@@ -89,6 +89,28 @@ test("a peer comes and goes, and a room shows its people, messages, state, files
   assert.equal(await tab.evaluate(() => window.hacked ?? document.querySelectorAll("body script, img").length), 0);
 });
 
+test("a group shows its requests, with greetings as text, and its rulings", LIMIT, async () => {
+  const [ada, cem] = [await api().node("ada"), await api().node("cem")];
+  await ada.setOffline(false);
+  const room = await ada.create("Open door");
+  const theirs = await cem.join((await room.invite({ approval: true, withNotes: true })).invitation, { greeting: HOSTILE });
+  await click("Open door");
+  await click("People");
+  await shows("#room tr", `${cem.id.slice(0, 8)}${HOSTILE}`);
+  await shows("#events tr", /group.join_request.*<script>/);
+  assert.equal(await tab.evaluate(() => window.hacked ?? document.querySelectorAll("body script, img").length), 0);
+
+  await room.approve(cem.id);
+  await theirs.admitted();
+  const { person } = theirs;
+  await room.setReadOnly(person);
+  await room.setAdminsOnly();
+  await shows("#room .scroll", /member, read-only.*Only admins can post/);
+  await room.remove(person, { hideMessages: true });
+  await shows("#room .scroll", `hidden${person.slice(0, 8)}`);
+  await ada.setOffline(true);
+});
+
 test("an open room shows what is written and retracted while alone", LIMIT, async () => {
   const room = await (await api().node("ada")).create("Notes");
   await click("Notes");

@@ -50,6 +50,18 @@ test("reads wait for the writes before a refused one", async () => {
   await Promise.all([first, ...reads]);
 });
 
+test("a rejoin by an invitation has the latest greeting, and one by the group's id has none", () => {
+  const joins = new Joins();
+  const room = { topic_id: "id", standing: "waiting" };
+  const greetings = () => joins.repeats({}).map(({ greeting }) => greeting);
+  joins.add({ invitation: "link", greeting: "hello" }, room);
+  assert.deepEqual(greetings(), ["hello"]);
+  joins.add({ invitation: "link" }, room);
+  assert.deepEqual(greetings(), [undefined]);
+  joins.add({ invitation: "link", greeting: "hello" }, { ...room, remembered: true });
+  assert.deepEqual(greetings(), [undefined]);
+});
+
 test("a rejoin has the peers and limits of all joins, and no link of a remembered group", () => {
   const joins = new Joins();
   const peers = Array.from({ length: MAX_PEERS + 1 }, (_, at) => String(at));

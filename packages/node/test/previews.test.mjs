@@ -1,4 +1,4 @@
-/** A preview changes nothing, in Node and in a page. tests/packages/test_python_previews.py runs the last test with 0.7.0. */
+/** A preview changes nothing, in Node and in a page. tests/packages/test_python_previews.py runs the last two tests with 0.7.0. */
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -63,20 +63,20 @@ if (!OLDER) {
 
     await ben.send("still here");
     for (const loop of loops) assert.equal((await loop.next()).value.data, "still here");
-    assert.deepEqual(await shown.setRole(ben.person, "admin"), { note: null });
+    assert.deepEqual(await shown.setRole(ben.person, "admin"), { note: null, notes: [] });
     assert.deepEqual(await shown.setRole(ben.person, "member"), demoting);
 
     await preview(ada);
     await crash(ada);
     assert.deepEqual([await rolesIn(ada), await ada.count(), await shown.count()], [["member", "owner"], 1, 1]);
     assert.match((await ada.leave()).note, /admin/);
-    assert.deepEqual(await ada.leave(), { note: null });
+    assert.deepEqual(await ada.leave(), { note: null, notes: [] });
     await assert.rejects(ada.previewLeave(), /was left/);
   });
 
   test("a preview of leaving counts a write that is still on its way", LIMIT, async () => {
     const room = await host.join("late write", { history: "forever" });
-    assert.deepEqual(await room.previewLeave(), { note: null });
+    assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
     room.waitUntil(sleep(100).then(() => room.send("late")));
     assert.match((await room.previewLeave()).note, /\w/);
     await room.leave();
@@ -84,9 +84,9 @@ if (!OLDER) {
 
   test("a preview does not bring back a room that another window has left", LIMIT, async () => {
     const room = await host.join("plain");
-    assert.deepEqual(await room.previewLeave(), { note: null });
+    assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
     await host.call("topic.leave", { topic_id: room.id });
-    assert.deepEqual(await room.previewLeave(), { note: null });
+    assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
     assert.deepEqual((await host.call("topic.list", { topic_ids: [room.id] })).topics, []);
     await room.leave();
   });
@@ -116,11 +116,33 @@ if (!OLDER) {
     await until(async () => (await standings()) === "active,active");
     const actions = accountStore(await page(t, "account")).getSnapshot();
     const removal = await actions.previewRemove(friend.id);
-    assert.deepEqual(Object.keys(await actions.previewLeave()), ["note"]);
+    assert.deepEqual(Object.keys(await actions.previewLeave()), ["note", "notes"]);
     assert.equal(await standings(), "active,active");
     assert.deepEqual(Object.keys(removal).sort(), Object.keys(await host.account.remove(friend.id)).sort());
   });
 } else {
+  test("an older sidecar refuses each tool of moderation, and its warnings come as notes", LIMIT, async () => {
+    const [ada, ben] = await club();
+    const calls = [
+      () => ada.invite({ approval: true }),
+      () => ada.remove(ben.person, { hideMessages: true }),
+      () => ada.unhide(ben.person),
+      () => ada.setReadOnly(ben.person),
+      () => ada.setAdminsOnly(),
+      () => ada.approve(friend.id),
+      () => ada.decline([friend.id]),
+      () => ada.history({ withHidden: true }),
+      () => host.join("greeted", { greeting: "hello" }),
+    ];
+    const invitations = (await ada.invitations()).length;
+    for (const call of calls) await assert.rejects(call, /older than/);
+    assert.deepEqual([await rolesIn(ada), (await ada.invitations()).length], [["admin", "owner"], invitations]);
+    assert.deepEqual([ada.joinRequests, ada.hidden, ada.ruling, ada.people[0].readOnly], [[], [], null, false]);
+    const { note, notes } = await ada.remove(ben.person);
+    assert.deepEqual(notes, [{ code: "unknown", message: note, values: {} }]);
+    await ada.leave();
+  });
+
   test("an older sidecar refuses each preview, and nothing leads to the act", LIMIT, async (t) => {
     const [ada, ben] = await club();
     await host.account.create();

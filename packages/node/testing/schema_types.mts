@@ -71,3 +71,9 @@ await (await node.join("a", { schema: { messages: own } })).send("1");
 // Until 0.7.0 these resolved to nothing.
 export const acts: Array<() => Promise<void>> = [() => room.leave(), () => room.setRole("a", "admin")];
 export const notes: Array<string | null> = [(await room.leave()).note, (await room.setRole("a", "admin")).note, (await room.previewLeave()).note];
+
+export const link: string = await room.invite({ approval: true });
+export const codes: string[] = [...(await room.invite({ approval: true, withNotes: true })).notes, ...(await room.leave()).notes].map(({ code }) => code);
+await room.decline(room.joinRequests.map(({ id }) => id));
+// @ts-expect-error Only `join` takes a greeting.
+await node.create("a", { greeting: "hello" });

@@ -7,7 +7,18 @@ use tauri_plugin_kukuri::{KukuriExt, Options};
 use super::page::{self, Rules};
 
 const RELEASED: [&str; 6] = ["look", "talk", "invite", "files", "manage", "provide"];
-const MANAGING: [&str; 5] = ["create", "export", "remove", "set_role", "withdraw"];
+const MANAGING: [&str; 10] = [
+    "approve",
+    "create",
+    "decline",
+    "export",
+    "remove",
+    "set_admins_only",
+    "set_read_only",
+    "set_role",
+    "unhide",
+    "withdraw",
+];
 
 fn methods_of(permission: &str) -> Vec<&'static str> {
     let file = include_str!("../../permissions/default.toml");
@@ -67,6 +78,7 @@ fn the_released_permissions_read_a_group_and_do_not_manage_it() {
             );
         }
     }
+    assert_eq!(page.call("topic.invite", &json!({ "topic_id": id, "approval": true })), "not_allowed");
     assert_eq!(page.call("topic.invite", &json!([id])), "invalid_params");
     assert_eq!(page.invitations(), 0);
     assert_eq!(page.call("topic.invite", &page.private), "ok");
