@@ -59,6 +59,17 @@ export class Early {
     }
   }
 
+  /** Lets go of a message that has come again. @param {string} id */
+  drop(id) {
+    for (const list of [this.#permanent, this.#others]) {
+      const at = list.findIndex(({ message }) => message.id === id);
+      if (at < 0) continue;
+      const cost = costOf(list.splice(at, 1)[0].message);
+      if (list === this.#others) this.#otherBytes -= cost;
+      else this.#shared.add(this, -cost);
+    }
+  }
+
   giveWay() {
     this.left = this.#permanent.splice(0).length;
   }

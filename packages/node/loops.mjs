@@ -38,7 +38,8 @@ export class Loops {
   #begun = new Set(); // whether "ordinary" and "private" messages have had their first loop
   #early; // until the first loop begins
   #sent = new Map(); // own session → its latest number
-  #retracted = new Map(); // id → whether a listener was told
+  #retracted = new Map(); // id → its author's `person`, and whether a listener was told
+  #hasRetractions = false; // stays when all were hidings, and are undone
   #isOver = false;
 
   /** `room` has `message`, which makes one of an entry, `emit`, `hears`, `history`, `checks` and `isKeeper`. */
@@ -118,6 +119,11 @@ export class Loops {
     return this.#retracted.has(id);
   }
 
+  /** A private message comes again only if a loop reads its conversation just then, and its next hiding must be reported all the same. */
+  unhidden(person) {
+    for (const retraction of this.#retracted.values()) if (retraction.person === person) retraction.isTold = false;
+  }
+
   /** Begins a filtered loop at the room's position, over the entries that it `accepts`. It does not count as the room's first. */
   openAside(filter, accepts) {
     return this.open({ after: this.#position, filter, accepts, fromNow: true });
@@ -187,6 +193,7 @@ export class Loops {
   /** Hands an entry of the room's cursor to the loops. */
   async pass(entry) {
     const { stored } = entry;
+    this.#showAgain(entry);
     const message = entry.kind === "retraction" ? this.#retract(entry) : this.#room.message(entry, this.#position);
     if (message && stored) this.#room.emit(STORED, message);
     if (message && stored && !entry.permanent) this.#mayLose = true;
@@ -219,6 +226,7 @@ export class Loops {
   }
 
   #hearOwn(loop, entry) {
+    this.#showAgain(entry);
     loop.position = entry.position;
     if (entry.kind === "retraction") this.#retract(entry);
     else if (!loop.filter) this.#hearStored(loop, entry);
@@ -271,7 +279,7 @@ export class Loops {
   #meet(loop) {
     if (loop.filter || !loop.isBehind || loop.held || loop.position === null || loop.position !== this.#position) return;
     // The history gives neither a retracted message nor its edits, and they are no loss.
-    if (this.#retracted.size > 0 && !this.#mayLose) loop.owed = 0;
+    if (this.#hasRetractions && !this.#mayLose) loop.owed = 0;
     this.#goLive(loop);
   }
 
@@ -341,10 +349,23 @@ export class Loops {
     loop.reader.end(error);
   }
 
+  /** A group's message that comes after its retraction was only hidden. The copies that still wait give way to this one. */
+  #showAgain({ kind, message_id: id, person, author, author_session: session, author_seq: seq }) {
+    if (kind === "retraction" || !person || !this.#retracted.delete(id)) return;
+    this.#early?.drop(id);
+    for (const loop of this.#loops) {
+      loop.reader.drop(id);
+      loop.held &&= loop.held.filter((message) => message.id !== id);
+      loop.spare?.delete(id);
+      loop.seen?.delete({ author, session, seq });
+    }
+  }
+
   /** Every cursor that passes a retraction reports it. */
   #retract({ message_id: id, author, person }) {
-    if (this.#retracted.get(id)) return;
-    this.#retracted.set(id, this.#room.hears("retracted"));
+    if (this.#retracted.get(id)?.isTold) return;
+    this.#hasRetractions = true;
+    this.#retracted.set(id, { person, isTold: this.#room.hears("retracted") });
     if (this.#retracted.size > MAX_RETRACTED) this.#retracted.delete(this.#retracted.keys().next().value);
     this.#room.emit("retracted", { id, author, ...personOf({ person }) });
   }

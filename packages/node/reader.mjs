@@ -23,6 +23,12 @@ export class Reader {
     this.#wake();
   }
 
+  /** Takes a message out of the queue. */
+  drop(id) {
+    for (let at; (at = this.#queue.findIndex((message) => message.id === id)) >= 0; ) this.bytes -= costOf(this.#queue.splice(at, 1)[0]);
+    this.#wake();
+  }
+
   /** Resolves when the loop has caught up far enough for more messages. */
   async hasRoom(mostBytes = MAX_UNREAD_BYTES) {
     while (this.bytes > mostBytes && !this.#end) await this.#change();

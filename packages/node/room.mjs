@@ -672,6 +672,7 @@ export class Room {
 
   #regroup(before) {
     void this.#names.refresh();
+    for (const person of before.hidden ?? []) if (!this.#group.view.hidden?.includes(person)) this.#loops.unhidden(person);
     if (before.standing !== this.standing) this.#emit("standing", this.standing);
     this.#emit("people", this.people);
     if (before.person !== this.person) this.#emit("members", this.members);

@@ -14,6 +14,13 @@ export class Seen {
     if (this.#sessions.size > MAX_SESSIONS) this.#sessions.delete(this.#sessions.keys().next().value);
     return add(ranges, seq);
   }
+
+  /** Lets a message come once more. */
+  delete({ author, session, seq }) {
+    const ranges = this.#sessions.get(`${author} ${session}`) ?? [];
+    const at = ranges.findIndex(([first, last]) => first <= seq && seq <= last);
+    if (at >= 0) ranges.splice(at, 1, ...[[ranges[at][0], seq - 1], [seq + 1, ranges[at][1]]].filter(([first, last]) => first <= last));
+  }
 }
 
 /** Adds a number to ascending [first, last] ranges. Returns false if they held it. */

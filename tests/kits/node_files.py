@@ -31,6 +31,7 @@ FORKED = {
     "inspector",
     "keep",
     "keychain",
+    "moderation",
     "own_writes",
     "packaged",
     "page_feeds",
@@ -50,7 +51,7 @@ FORKED = {
 # Of those, these and the long ones get the frozen program only in `make test-slow`, as many others start it.
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
-    *("changes", "early", "electron_guide", "packaged", "previews", "tables_edits"),
+    *("changes", "early", "electron_guide", "moderation", "packaged", "previews", "tables_edits"),
 }
 SUFFIX = ".test.mjs"
 
