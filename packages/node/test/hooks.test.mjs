@@ -12,7 +12,7 @@ import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 
 import { Kukuri, TestNetwork } from "kukuri-sidecar";
-import { useEntries, useEntry, useFileUrl, useMembers, useMessages, useName, useOffline, usePeople, useRoom, useRooms, useSync } from "kukuri-sidecar/react";
+import { useEntries, useEntry, useFileUrl, useJoinRequests, useMembers, useMessages, useName, useOffline, usePeople, useRoom, useRooms, useSync } from "kukuri-sidecar/react";
 import { entriesStore, entryStore, messagesStore } from "kukuri-sidecar/stores";
 import { createElement, memo, StrictMode } from "react";
 import { flushSync } from "react-dom";
@@ -156,6 +156,20 @@ test("one change among 5,000 entries renders one row, also after a restart of th
   const removers = stores.map((store) => store.subscribe(() => {}));
   await eventually(() => stores.every((store) => store.getSnapshot().status === "ready"));
   for (const remove of removers) remove();
+});
+
+test("the guide's components list a request with its greeting as text, and say why one cannot write", async (t) => {
+  const [{ Requests, Composer }, ada, greeting] = [await fromGuide("jsx"), await group(t), '<img src="x">'];
+  const [list, hook] = [render(t, Requests, { room: ada }).element, mount(t, useJoinRequests, ada)];
+  const ben = await benNode.join((await ada.invite({ approval: true, withNotes: true })).invitation, { greeting });
+  t.after(() => ben.leave());
+  const composer = render(t, Composer, { room: ben }).element;
+  await eventually(() => [list.querySelector("q")?.textContent, hook.now.data.length, composer.textContent], [greeting, 1, "An admin has to let you in."]);
+  assert.equal(list.querySelector("img"), null);
+  list.querySelector("button").click();
+  await eventually(() => [list.textContent, composer.textContent.includes("Send")], ["", true]);
+  await ada.setAdminsOnly();
+  await eventually(() => composer.textContent, "Only admins can post.");
 });
 
 test("messages come in pages, each once and in one order, and retracted ones go", async (t) => {

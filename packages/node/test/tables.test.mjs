@@ -4,6 +4,7 @@ import { after, test } from "node:test";
 
 import { createStore } from "tinybase/store";
 
+import { userMessage } from "../page/user_message.mjs";
 import { until } from "../testing/ports.mjs";
 import { killSidecar } from "../testing/real_sidecar.mjs";
 import { bind, eventually, groupOf, range, startNodes } from "../testing/tables.mjs";
@@ -26,6 +27,18 @@ async function pair(rows, hers, his) {
   await until(() => ben.store.hasTables());
   return [ada, ben];
 }
+
+test("a write that a ruling forbids is rolled back, and its error names the ruling", async () => {
+  const [, ben] = await pair({ a: { title: "Milk" } });
+  await room.setAdminsOnly();
+  await until(() => benRoom.ruling);
+  ben.store.setCell("t", "a", "title", "Beer");
+  await assert.rejects(ben.saved(), { kind: "not_permitted" });
+  await eventually(ben.rows, { a: { title: "Milk" } });
+  assert.deepEqual(ben.errors.map(userMessage), ["Only admins can post in this group."]);
+  await room.setAdminsOnly(false);
+  await until(() => !benRoom.ruling);
+});
 
 test("edits of different cells merge, a deletion wins, and only a sweep after 30 days erases what is left", async (t) => {
   const [ada, ben] = await pair({ a: { title: "Milk", tag: "food" }, b: { title: "Rice" } }, NEW, OLD);
