@@ -182,7 +182,7 @@ def test_warnings_stay_text_and_have_their_notes(caplog):
 @pytest.mark.long
 def test_0_8_0_refuses_each_new_option_and_does_the_rest(tmp_path):
     older = released.command(commit=released.TENTH)
-    with club(command=older, ephemeral=False, data_dir=tmp_path) as (host, ada, friend, ben):
+    with club(command=older, ephemeral=False, data_dir=tmp_path / "ada") as (host, ada, friend, ben):
         invitation = friend.create("other").invite()
         for call, arguments, options in [
             (ada.invite, (), {"approval": True}),
@@ -211,3 +211,5 @@ def test_0_8_0_refuses_each_new_option_and_does_the_rest(tmp_path):
         assert ("invitation" in warning, codes(warning)) == (True, ["unknown"])
         host.node.account.create()
         assert host.node.account.get().notes == []
+        made = host.node.backup(tmp_path / "backup")
+        assert made["notes"][0] == {"code": "unknown", "message": made["warnings"][0], "values": {}}

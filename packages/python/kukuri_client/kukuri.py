@@ -17,6 +17,7 @@ from kukuri_client.providers import Handler, OnError, Registration
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.room import Messages, Room
 from kukuri_client.rooms.node import LOG, NodeState, tell_down
+from kukuri_client.rooms.notes import with_notes
 from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
 from kukuri_client.rooms.queries import LEFT_OUT, Senders, Where
@@ -175,9 +176,10 @@ class Kukuri:
         self, path: FilePath, *, password: str | None = None, files: bool = False, overwrite: bool = False
     ) -> schema.ProfileBackupResult:
         """Write the profile into one file. ``files`` adds the stored files."""
-        return self.call(
+        told = self.call(
             "profile.backup", path=full_path(path), password=password, files=files, overwrite=overwrite
         )
+        return with_notes(told)
 
     @staticmethod
     def restore(
@@ -201,9 +203,10 @@ class Kukuri:
         more.update(sealing(storage_key))
         folder = full_path(data_dir) if data_dir else None
         with Sidecar(command_for(more, command), env=env, log=log) as sidecar:
-            return sidecar.call(
+            told = sidecar.call(
                 "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder, **more
             )
+            return with_notes(told)
 
     def create(self, name: str, **options: Unpack[CreateOptions]) -> Room:
         """Make a group that this node owns. It is remembered, and has state and a permanent history."""

@@ -22,6 +22,7 @@ from kukuri_client.logs import Log
 from kukuri_client.providers import Handler, OnError, Registration
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.rooms.node import LOG, NodeState, tell_down
+from kukuri_client.rooms.notes import with_notes
 from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
 from kukuri_client.rooms.queries import LEFT_OUT, Senders, Where
@@ -166,9 +167,10 @@ class AsyncKukuri:
         self, path: FilePath, *, password: str | None = None, files: bool = False, overwrite: bool = False
     ) -> ProfileBackupResult:
         """Write the profile into one file. ``files`` adds the stored files."""
-        return await self.call(
+        told = await self.call(
             "profile.backup", path=full_path(path), password=password, files=files, overwrite=overwrite
         )
+        return with_notes(told)
 
     @staticmethod
     async def restore(
@@ -192,9 +194,10 @@ class AsyncKukuri:
         more.update(sealing(storage_key))
         folder = full_path(data_dir) if data_dir else None
         async with AsyncSidecar(command_for(more, command), env=env, log=log) as sidecar:
-            return await sidecar.call(
+            told = await sidecar.call(
                 "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder, **more
             )
+            return with_notes(told)
 
     async def create(self, name: str, **options: Unpack[CreateOptions]) -> AsyncRoom:
         """Make a group that this node owns. It is remembered, and has state and a permanent history."""
