@@ -3527,7 +3527,7 @@ export interface TopicRetractParams {
 /** Result of `topic.retract`. */
 export type TopicRetractResult = Record<string, never>;
 
-/** Another member has taken a message back, and this node's history has erased it. Remove it from view. In a group, that can also be an admin or the author's other device. */
+/** Another member has taken a message back, and this node's history has erased it. Remove it from view. In a group, that can also be an admin or the author's other device. Hiding a person causes this event too, but erases nothing. */
 export interface TopicRetractedEvent {
   type: "topic.retracted";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */

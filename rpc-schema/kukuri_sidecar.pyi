@@ -3269,7 +3269,7 @@ class TopicRetractResult(TypedDict, total=False):
     pass
 
 class TopicRetractedEvent(EventHeader, total=False):
-    """Another member has taken a message back, and this node's history has erased it. Remove it from view. In a group, that can also be an admin or the author's other device."""
+    """Another member has taken a message back, and this node's history has erased it. Remove it from view. In a group, that can also be an admin or the author's other device. Hiding a person causes this event too, but erases nothing."""
     type: Required[Literal["topic.retracted"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""

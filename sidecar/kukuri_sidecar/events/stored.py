@@ -121,6 +121,7 @@ class TopicRetractedEvent(Event, tag="topic.retracted"):
     """Another member has taken a message back, and this node's history has erased it. Remove it from view.
 
     In a group, that can also be an admin or the author's other device.
+    Hiding a person causes this event too, but erases nothing.
     """
 
     topic_id: TopicIdHex
