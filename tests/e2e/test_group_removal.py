@@ -69,7 +69,8 @@ async def test_a_removed_member_neither_reads_nor_writes_through_the_keeper(tmp_
                 for host in (ben, eve):
                     await pause(host, topic)
             assert await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id) == {
-                "note": None
+                "note": None,
+                "notes": [],
             }
             await say(ada, topic, b"after")
             await put(ada, topic, new=b"new value")

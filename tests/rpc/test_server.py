@@ -331,6 +331,7 @@ def test_topics_and_their_events() -> None:
             "max_payload_bytes": 4057,
             "created": True,
             "note": None,
+            "notes": [],
             "name": "x",
             "access": "public",
             "remembered": False,

@@ -50,7 +50,9 @@ async def test_health_goes_on_after_a_sleep_of_hours(town, has_clock_stopped):
 @in_town
 async def test_many_topics_are_not_read_every_second(town, monkeypatch, over, passes):
     monkeypatch.setattr(survey, "MANY_TOPICS", 2)
-    await serve(kim := town.laptop(), topics=[f"room {number}" for number in range(2 + over)])
+    kim = await town.laptop().start()
+    for number in range(2 + over):
+        await kim.call("topic.join", topic=f"room {number}")
     await sleep(2.5 - town.now % 1)
     topics = kim.sidecar.node.topics
     monkeypatch.setattr(topics, "states", counted := Mock(wraps=topics.states))

@@ -114,6 +114,7 @@ async def test_a_removal_reaches_every_group(town):
     result = await ada.call("account.remove", endpoint_id=laptop.id)
     assert paused in result.pop("incomplete")
     note = result.pop("note")
+    assert note == "; ".join(one["message"] for one in result.pop("notes"))
     assert all(
         one in note for one in ("paused group", "has not caught up", "in 'choir': this device may hold")
     )

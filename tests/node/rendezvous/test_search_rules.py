@@ -34,7 +34,7 @@ def test_only_lonely_open_topics_probe(monkeypatch, secret, neighbors, joins):
     ("gone", "left", "reads"), [(LISTED, [OTHER], True), (OTHER, [LISTED], False), (OTHER, [], True)]
 )
 def test_losing_a_listed_or_last_neighbour_causes_a_read(rng, gone, left, reads):
-    search = SimpleNamespace(on_found=Mock())
+    search = SimpleNamespace(on_found=Mock(), plan=SimpleNamespace(only_reads=False))
     roster = PkarrRoster(search, rng, 0)
     for now in (0, 10):
         search.neighbors = lambda: [gone, *left]

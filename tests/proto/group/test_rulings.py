@@ -13,10 +13,9 @@ from kukuri_sidecar.proto.group.log import ENTRY_BYTES, Entry
 from kukuri_sidecar.proto.group.rehearsal import copy_of
 from kukuri_sidecar.proto.group.restrictions import restriction_of
 from kukuri_sidecar.proto.group.rulings import Rulings
-from kukuri_sidecar.wire.group_keys import ADMIN_BYTES, RESERVE_BYTES
+from kukuri_sidecar.wire.group_keys import ADMIN_BYTES, MAX_DECLINE_BYTES, RESERVE_BYTES
 from kukuri_sidecar.wire.group_log import Share, encode_record
 from kukuri_sidecar.wire.rulings import (
-    MAX_DECLINE_BYTES,
     MAX_DECLINED,
     RULING,
     AdminsOnly,

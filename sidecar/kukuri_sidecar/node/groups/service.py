@@ -23,7 +23,13 @@ from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic
 from kukuri_sidecar.node.topics.topics import Joined, Topics
 from kukuri_sidecar.notes import Note
-from kukuri_sidecar.wire.group_keys import ADMIN_BYTES, MAX_DEVICES, MEMBER_BYTES, GroupKeys
+from kukuri_sidecar.wire.group_keys import (
+    ADMIN_BYTES,
+    MAX_DECLINE_BYTES,
+    MAX_DEVICES,
+    MEMBER_BYTES,
+    GroupKeys,
+)
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_topic import TopicKeys
@@ -143,15 +149,17 @@ class Groups(Service):
         return SHARES_KEY if any(one.removals for one in grants) else None
 
     def fill(self) -> Fill:
-        """Return the devices of the largest group, and the fullest share of a log."""
+        """Return the devices of the largest group, the fullest share of a log, and the most declines."""
         groups = [one.group for one in self.open.values()]
         devices = max((len(group.roster.active) for group in groups), default=0)
+        declines = max((group.log.decline_bytes for group in groups), default=0)
         shares = [
             (min(spent, most := ADMIN_BYTES if is_admin else MEMBER_BYTES), most)
             for group in groups
             for (_, is_admin), spent in group.log.spent.items()
         ]
         return {
+            "group_declines": (min(declines, MAX_DECLINE_BYTES), MAX_DECLINE_BYTES),
             "group_devices": (min(devices, MAX_DEVICES), MAX_DEVICES),
             "group_log_bytes": max(shares, key=lambda one: one[0] / one[1], default=(0, MEMBER_BYTES)),
         }

@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from kukuri_sidecar.errors import LimitReached, LocalProtocolError
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import ENTRY_BYTES, Log
+from kukuri_sidecar.wire.group_keys import MAX_DECLINE_BYTES
 from kukuri_sidecar.wire.group_log import MAX_PARENTS, Record, Share, encode_record
-from kukuri_sidecar.wire.rulings import MAX_DECLINE_BYTES, MAX_DECLINED, Decline, as_share
+from kukuri_sidecar.wire.rulings import MAX_DECLINED, Decline, as_share
 
 
 def decline_of(group: Group, devices: Sequence[bytes]) -> tuple[bytes, Decline] | None:
