@@ -169,7 +169,7 @@ export class RoomProvider extends ObservableV2 {
     this.#stops.push(this.#room.on("members", (members) => this.#meet(members)));
     for await (const message of this.#messages) {
       try {
-        if (message.data instanceof Uint8Array) this.#hear(message);
+        if (ArrayBuffer.isView(message.data)) this.#hear(message);
       } catch (error) {
         this.#onError(new Error(`${message.author} has sent something that is not Yjs`, { cause: error }));
       }
@@ -621,7 +621,7 @@ function complete(entries) {
   const found = new Map();
   for (const entry of entries) {
     const { name, index = 0, count = 1 } = KEY.exec(entry.key)?.groups ?? {};
-    if (!name || !(entry.value instanceof Uint8Array)) continue;
+    if (!name || !ArrayBuffer.isView(entry.value)) continue;
     if (!found.has(name)) found.set(name, []);
     found.get(name).push({ ...entry, index: Number(index), count: Number(count) });
   }

@@ -1,7 +1,7 @@
 /** Checks a room's messages and state against the application's schemas (docs/guides/checked-values.md). */
 import { personOf } from "./group.mjs";
 import { hotUpdates, reloadIfUpdated } from "./page/hot_update.mjs";
-import { decode } from "./payload.mjs";
+import { decode, isTable } from "./payload.mjs";
 import { warn } from "./warnings.mjs";
 
 /** @import { RoomEntry, RoomMessage, StandardSchema } from "./rooms.d.cts" */
@@ -14,7 +14,7 @@ const UNHEARD = 'a value does not fit the room\'s schema, and is left out: room.
 /** @param {any} value */
 const isSchema = (value) => typeof value?.["~standard"]?.validate === "function";
 /** @param {any} value */
-const isTable = (value) => Object.prototype.toString.call(value) === "[object Object]" && !isSchema(value);
+const holdsSchemas = (value) => isTable(value) && !isSchema(value);
 
 /**
  * Reads the option `schema`. A misspelt one must not leave the room unchecked.
@@ -25,9 +25,9 @@ export function schemasOf(option) {
   if (option === undefined || option === null) return {};
   const { messages, state, ...others } = option;
   /** @type {[string, any][] | undefined} */
-  const byPrefix = state === undefined ? undefined : isTable(state) ? Object.entries(state) : [["", state]];
+  const byPrefix = state === undefined ? undefined : holdsSchemas(state) ? Object.entries(state) : [["", state]];
   const all = [...(messages === undefined ? [] : [messages]), ...(byPrefix ?? []).map(([, schema]) => schema)];
-  if (!isTable(option) || Object.keys(others).length > 0 || !all.every(isSchema)) throw new TypeError(USAGE);
+  if (!holdsSchemas(option) || Object.keys(others).length > 0 || !all.every(isSchema)) throw new TypeError(USAGE);
   return { messages, state: byPrefix?.sort(([one], [other]) => other.length - one.length) };
 }
 

@@ -1,8 +1,7 @@
 /** Copies of values, so that what one reader edits in place is seen by no other. */
-const DEPTH = 100; // What lies deeper stays shared, so that no member's value can overflow the stack.
+import { isBytes, isPlain } from "./payload.mjs";
 
-/** @param {any} value */
-const isPlain = (value) => Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype;
+const DEPTH = 100; // What lies deeper stays shared, so that no member's value can overflow the stack.
 
 /**
  * Copies JSON values and bytes. An instance of a class, which a schema may have made, stays the same object.
@@ -11,7 +10,7 @@ const isPlain = (value) => Array.isArray(value) || Object.getPrototypeOf(value) 
  */
 export function copyOf(value, depth = DEPTH) {
   if (typeof value !== "object" || value === null || depth === 0) return value;
-  if (value instanceof Uint8Array) return value.slice();
+  if (isBytes(value)) return Uint8Array.prototype.slice.call(value); // A Buffer's own `slice` copies nothing.
   if (!isPlain(value)) return value;
   const copy = Array.isArray(value) ? value.slice() : { ...value };
   for (const key of Object.keys(copy)) copy[key] = copyOf(copy[key], depth - 1);
@@ -38,15 +37,14 @@ export function isUnedited(value, copy) {
   if (Object.is(value, copy)) return true;
   if (typeof value !== "object" || value === null || typeof copy !== "object" || copy === null) return false;
   if (Array.isArray(value)) {
-    if (value.constructor !== copy.constructor || value.length !== copy.length) return false;
+    if (!Array.isArray(copy) || value.length !== copy.length) return false;
     for (let at = 0; at < value.length; at++) if (!isUnedited(value[at], copy[at])) return false;
     return true;
   }
   // Asking for prototypes is slow, so ordinary objects skip it.
   if (value.constructor !== Object || copy.constructor !== Object) {
-    if (Object.getPrototypeOf(value) !== Object.getPrototypeOf(copy)) return false;
-    if (value instanceof Uint8Array) return value.length === copy.length && value.every((byte, at) => byte === copy[at]);
-    if (!isPlain(value)) return false;
+    if (isBytes(value)) return isBytes(copy) && value.length === copy.length && value.every((byte, at) => byte === copy[at]);
+    if (!isPlain(value) || !isPlain(copy) || Array.isArray(copy)) return false;
   }
   let missing = 0; // A watch compares all its values at each change, so this allocates nothing.
   for (const key in value) {

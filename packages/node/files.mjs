@@ -38,7 +38,7 @@ export function forPerson({ call, inTopic, isDeath, absolute }, person) {
 }
 
 /** Whether a private message has certainly not been sent. */
-export const isUnsent = (error) => error instanceof TypeError || ["message_too_large", "unknown_member"].includes(error.kind);
+export const isUnsent = (error) => error.name === "TypeError" || ["message_too_large", "unknown_member"].includes(error.kind);
 
 /** Returns whether the room had the file. An older sidecar could only remove it from all rooms. */
 export async function removeFile({ inTopic }, file) {

@@ -17,8 +17,8 @@ const Kukuri = {
     const known = knownOptions("Kukuri.open", given, OPTIONS);
     const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, storageKey, ...options } = known;
     if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
-    const [{ eventFilter, Rooms }, { Streams }] = await Promise.all([import("./rooms.mjs"), import("./streams.mjs")]);
-    const params = { api_version: 1, client: { name: app }, config: copyOf(merged(network?.config, config)), ...sealing(given) };
+    const [{ eventFilter, Rooms }, { Streams }, { isTable }] = await Promise.all([import("./rooms.mjs"), import("./streams.mjs"), import("./payload.mjs")]);
+    const params = { api_version: 1, client: { name: app }, config: copyOf(merged(isTable, network?.config, config)), ...sealing(given) };
     if (dataDir) params.data_dir = runtime.path.resolve(dataDir);
     // The key stays in this process, so that a restarted sidecar is the same member.
     if (ephemeral) Object.assign(params, { ephemeral, secret_key_hex: randomKey() });
@@ -86,11 +86,10 @@ function sealing(options) {
 
 const randomKey = () => Buffer.from(crypto.getRandomValues(new Uint8Array(KEY_BYTES))).toString("hex");
 
-function merged(base = {}, changes = {}) {
-  const isTable = (value) => value?.constructor === Object;
+function merged(isTable, base = {}, changes = {}) {
   const entries = Object.entries(changes).map(([name, value]) => [
     name,
-    isTable(value) && isTable(base[name]) ? merged(base[name], value) : value,
+    isTable(value) && isTable(base[name]) ? merged(isTable, base[name], value) : value,
   ]);
   return { ...base, ...Object.fromEntries(entries) };
 }

@@ -45,9 +45,9 @@ function lossOf(holder, key, value) {
   if (typeof value === "number") return Number.isFinite(value) ? null : `${value}, which JSON turns into null`;
   if (typeof value === "function" || typeof value === "symbol") return `a ${typeof value}, which JSON leaves out`;
   if (value === undefined) return Array.isArray(holder) ? "undefined, which JSON turns into null" : null;
-  if (value === null) return holder[key] instanceof Date ? "an invalid Date, which JSON turns into null" : null;
+  if (value === null) return typeOf(holder[key]) === "Date" ? "an invalid Date, which JSON turns into null" : null;
   if (typeof value !== "object" || Array.isArray(value)) return null;
-  const type = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  const type = typeOf(value);
   if (["Object", "String", "Number", "Boolean"].includes(type)) return null;
   return `${/^[AEIO]/.test(type) ? "an" : "a"} ${type}, whose content JSON loses: ${REMEDIES[type] ?? "use plain objects and arrays"}`;
 }
@@ -64,10 +64,29 @@ export function decode(bytes) {
   }
 }
 
+/** Names a built-in type. `instanceof` would miss a value from another realm, such as a frame or a test runner's sandbox. */
+const typeOf = (value) => Object.prototype.toString.call(value).slice("[object ".length, -1);
+
+/** @param {unknown} value @returns {value is Uint8Array} */
+export const isBytes = (value) => ArrayBuffer.isView(value) && typeOf(value) === "Uint8Array";
+
+export const isBlob = (value) => ["Blob", "File"].includes(typeOf(value));
+
+/** An object with fields, which may be an instance of a class. @param {unknown} value @returns {value is Record<string, any>} */
+export const isTable = (value) => typeOf(value) === "Object";
+
+/** Whether an object is an array or a literal. Each realm has an `Object.prototype` of its own. */
+export function isPlain(object) {
+  if (Array.isArray(object)) return true;
+  const prototype = Object.getPrototypeOf(object);
+  return prototype === Object.prototype || (prototype !== null && Object.hasOwn(prototype, "isPrototypeOf"));
+}
+
 /** Returns a view of binary data; null for anything else. */
 export function bytesOf(data) {
+  if (typeof data !== "object") return null;
   if (ArrayBuffer.isView(data)) return new Uint8Array(data.buffer, data.byteOffset, data.byteLength);
-  return data instanceof ArrayBuffer ? new Uint8Array(data) : null;
+  return ["ArrayBuffer", "SharedArrayBuffer"].includes(typeOf(data)) ? new Uint8Array(data) : null;
 }
 
 export function toBase64(bytes) {

@@ -1,5 +1,6 @@
 /** Turns the options of `history`, `messages` and `count` into calls. Only the sidecar decides what matches. */
 import { isUnknown } from "./older.mjs";
+import { isTable } from "./payload.mjs";
 import { checkOptions } from "./warnings.mjs";
 
 /** @import { CountOptions, HistoryOptions, HistoryPage, MessageFilters } from "./rooms.d.cts" */
@@ -13,9 +14,6 @@ const OLDER = "the sidecar is older than this client, and lacks this call or one
 
 /** @param {unknown} value */
 const isScalar = (value) => value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value);
-
-/** @param {unknown} value @returns {value is Record<string, any>} */
-export const isTable = (value) => Object.prototype.toString.call(value) === "[object Object]";
 
 /** Returns the entries in key order, so that equal options are equal as JSON. @template T @param {string} name @param {Record<string, T>} table */
 function sorted(name, table) {

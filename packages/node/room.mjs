@@ -7,9 +7,9 @@ import { FROM_NOW, NAMED, ON_EARLY, ON_INVALID, STORED, UNASKED, UNSENT } from "
 import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
 import { notesIn } from "./notes.mjs";
-import { addBlob, blobOf, isBlob, urlOf } from "./page/files.mjs";
-import { bytesOf, decode, encode, fromBase64, toBase64, warnOfLosses } from "./payload.mjs";
-import { countOptionsOf, explainOlder, filtersOf, isTable, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
+import { addBlob, blobOf, urlOf } from "./page/files.mjs";
+import { bytesOf, decode, encode, fromBase64, isBlob, isTable, toBase64, warnOfLosses } from "./payload.mjs";
+import { countOptionsOf, explainOlder, filtersOf, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
 import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { checkOptions, refuseReceiver, warn } from "./warnings.mjs";

@@ -76,9 +76,6 @@ async function retrying(isTemporary, work) {
   }
 }
 
-/** `instanceof` would miss a file from another frame. @param {unknown} source */
-export const isBlob = (source) => ["[object Blob]", "[object File]"].includes(Object.prototype.toString.call(source));
-
 /**
  * @param {Node} node
  * @param {Blob & { name?: string }} blob

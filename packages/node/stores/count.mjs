@@ -4,6 +4,7 @@
  */
 import { FROM_NOW, ON_INVALID, onInside, STORED } from "../inside.mjs";
 import { isUnknown } from "../older.mjs";
+import { isBytes } from "../payload.mjs";
 import { patiently, pause, reuse } from "./core.mjs";
 
 /** @import { CountOptions, Room, RoomMessage } from "../rooms.d.cts" */
@@ -110,7 +111,7 @@ export class Counts {
 
   /** Spares the counts for which a message plainly has another text. @param {RoomMessage} message */
   #hear({ data }) {
-    const isObject = typeof data === "object" && !(data instanceof Uint8Array);
+    const isObject = typeof data === "object" && !isBytes(data);
     const touched = [];
     for (const count of this.#counts) {
       if (isObject && !count.texts.every(([field, texts]) => texts.has(data?.[field]))) continue;

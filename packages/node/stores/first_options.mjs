@@ -1,6 +1,6 @@
 /** The options with which a node's list of rooms was opened. They hold until the page is loaded again. */
 import { hotUpdates, reloadIfUpdated } from "../page/hot_update.mjs";
-import { isTable } from "../queries.mjs";
+import { isTable } from "../payload.mjs";
 import { warnOnce } from "../warnings.mjs";
 
 const OTHER_OPTIONS = "useRooms and roomsStore keep the options of their first call for a node, and ignore these: pass the same everywhere";

@@ -96,7 +96,7 @@ export class Keys {
 
   /** A malformed key fails only its own store. @param {string} key @param {any} error */
   #failKey(key, error) {
-    if (error.kind !== "invalid_params" && !(error instanceof TypeError)) throw error;
+    if (error.kind !== "invalid_params" && error.name !== "TypeError") throw error;
     this.#listed.delete(key);
     this.#runs.get(key)?.fail(error);
   }

@@ -1,4 +1,5 @@
 /** The keys of tables, and what fits into one write (docs/reference/tables.md). A key's home is the key of its row, or a value's own. */
+import { isBytes } from "../payload.mjs";
 
 /** @import { Change } from "../unseen.mjs" */
 
@@ -24,7 +25,7 @@ export function isKey(key) {
 /** @param {unknown} value */
 function bytesOf(value) {
   try {
-    return value instanceof Uint8Array ? value.length + 1 : utf8.encode(JSON.stringify(value)).length;
+    return isBytes(value) ? value.length + 1 : utf8.encode(JSON.stringify(value)).length;
   } catch {
     return Infinity; // Another member's value is nested too deeply.
   }
