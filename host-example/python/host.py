@@ -2,7 +2,7 @@
 
     python host-example/python/host.py TOPIC [TICKET...] [-- PROGRAM ARGS...]
 
-Joins the topic, prints what happens there, publishes the lines of stdin, leaves at their end.
+Joins the topic, prints what happens there, publishes the lines of stdin, leaves at their end or on Ctrl-C.
 """
 
 import base64
@@ -14,6 +14,7 @@ import queue
 import subprocess
 import sys
 import threading
+from contextlib import suppress
 from typing import Any
 
 arguments, program = sys.argv[1:], [os.environ.get("KUKURI_SIDECAR_BIN", "kukuri-sidecar")]
@@ -28,7 +29,14 @@ for stream in (sys.stdin, sys.stdout):
         stream.reconfigure(encoding="utf-8", errors="replace")  # pipes on Windows use a legacy code page
 
 quiet = ["--log-level", "warning", "--log-format", "text"]  # its log shares our stderr
-sidecar = subprocess.Popen([*program, *quiet], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+# In our process group, Ctrl-C would end the sidecar before we can make our last calls.
+sidecar = subprocess.Popen(
+    [*program, *quiet],
+    stdin=subprocess.PIPE,
+    stdout=subprocess.PIPE,
+    start_new_session=True,
+    creationflags=getattr(subprocess, "CREATE_NEW_PROCESS_GROUP", 0),  # the same on Windows
+)
 to_sidecar, from_sidecar = sidecar.stdin or sys.exit(1), sidecar.stdout or sys.exit(1)
 answers: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()
 ids = itertools.count(1)
@@ -70,9 +78,10 @@ threading.Thread(target=read, daemon=True).start()
 call("events.subscribe", types=["topic.*"])  # first, so that no event is missed
 call("initialize", api_version=1, ephemeral=True)
 topic_id = call("topic.join", topic=topic, mode="signed", bootstrap=tickets)["topic_id"]
-print("* ticket", call("node.ticket")["ticket"], flush=True)
-for line in sys.stdin:
-    payload = base64.b64encode(line.rstrip("\n").encode()).decode()
-    call("topic.publish", topic_id=topic_id, payload_b64=payload, if_isolated="queue")
+with suppress(KeyboardInterrupt):
+    print("* ticket", call("node.ticket")["ticket"], flush=True)
+    for line in sys.stdin:
+        payload = base64.b64encode(line.rstrip("\n").encode()).decode()
+        call("topic.publish", topic_id=topic_id, payload_b64=payload, if_isolated="queue")
 call("shutdown")
 sidecar.wait(5)

@@ -1,23 +1,29 @@
 """Executes the bare JSON-RPC of the README, of "First steps" and of the guide "Any language"."""
 
+import base64
 import json
 import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
+import sys
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from kukuri_client import TestNetwork
+from kukuri_client import Kukuri, TestNetwork
 
 from install.guides import README, blocks, commands
 from install.projects import INSTALLERS, PATIENCE_S
-from rpc.process import REAL, ROOT, Host, Json
+from rpc.process import DEADLINE_S, REAL, ROOT, Host, Json
 
 GUIDE = ROOT / "docs/guides/any-language.md"
 SCHEMA = ROOT / "rpc-schema"
+BOT_HEADING = "## A bot in a group"
+PLACEHOLDER = re.compile(r"\b[A-Z]{4,}\b")
 
 
 @pytest.fixture
@@ -61,6 +67,34 @@ def play(host: Host, lines: list[str], unread: list[Json] | None = None) -> None
             expect(host, shown(line[4:]), unread)
 
 
+def transcripts(text: str) -> list[str]:
+    return re.findall(r"```text\n(.*?)```", text, re.DOTALL)
+
+
+def filled(line: str, values: dict[str, str]) -> str:
+    """Replace the known words in capitals, and then each ``base64(…)``."""
+    line = PLACEHOLDER.sub(lambda word: values.get(word[0], word[0]), line)
+    return re.sub(r"base64\((.*?)\)", lambda inner: f'"{base64.b64encode(inner[1].encode()).decode()}"', line)
+
+
+def learnt(wanted: Json, got: Json) -> dict[str, str]:
+    """Return the value that a message has for each word in capitals."""
+    if not isinstance(wanted, dict):
+        return {wanted: got} if PLACEHOLDER.fullmatch(str(wanted)) else {}
+    return {word: value for key in wanted for word, value in learnt(wanted[key], got[key]).items()}
+
+
+def play_filled(host: Host, text: str, values: dict[str, str], unread: list[Json]) -> None:
+    for line in text.splitlines():
+        known = filled(line, values)
+        if line.startswith("--> "):
+            play(host, [known])
+            continue
+        wanted = shown(re.sub(f'"{PLACEHOLDER.pattern}"', '"…"', known[4:]))
+        expect(host, wanted, unread)
+        values |= learnt(shown(known[4:]), next(got for got in unread if fits(wanted, got)))
+
+
 @pytest.mark.long
 def test_the_lines_of_the_readme_pasted_into_two_sidecars(env: dict[str, str]) -> None:
     (pasted,), (event,) = blocks(README, "json"), blocks(README, "text")
@@ -88,10 +122,64 @@ def test_first_steps_end_with_a_message(env: dict[str, str]) -> None:
 
 @pytest.mark.long
 def test_the_guide_with_a_kill_before_its_restart(env: dict[str, str]) -> None:
-    *before, after = blocks(GUIDE, "text")
+    *before, after = transcripts(GUIDE.read_text("utf-8").partition(BOT_HEADING)[0])
+    configs = []
     for text in ("".join(before), after):
         with Host(env=env) as host:
             play(host, text.splitlines())
+            configs.append(host.result("config.get")["config"])
+    assert configs[0] == configs[1]
+
+
+@pytest.mark.long
+def test_a_member_sees_what_the_guides_bot_does(env: dict[str, str]) -> None:
+    joining, naming, replying, sharing = transcripts(GUIDE.read_text("utf-8").partition(BOT_HEADING)[2])
+    own = {**os.environ, **env, "PYTHONPATH": str(ROOT / "sidecar")}
+    with Kukuri.open(app="member", command=list(REAL), env=own) as node, Host(env=env) as bot:
+        room = node.create("Club", names=True)
+        values, unread = {"INVITATION": str(room.invite())}, []
+        room.send({"text": "before the bot came"})
+        messages, is_named = room.messages(), threading.Event()
+        room.on("people", lambda people: any(one.name == "Pingbot" for one in people) and is_named.set())
+        play_filled(bot, joining + naming, values, unread)
+        assert is_named.wait(DEADLINE_S)
+        expect(
+            bot,
+            shown(
+                filled('{"params":{"late":true,"payload_b64":base64({"text":"before the bot came"})}}', {})
+            ),
+            unread,
+        )
+        ping = room.send({"text": "ping"})
+        play_filled(bot, replying + sharing, values, unread)
+
+        _ping, reply, _reaction, shared = (messages.get(DEADLINE_S) for _ in range(4))
+        assert reply.data == {"text": "pong", "thread": ping.id}
+        assert shared.data["file"]["name"] == "report.json"
+        assert Path(room.fetch(shared.data["file"])).read_text("utf-8") == '{"pings":1}'
+        assert (room.name, room.name_of(reply.person)) == ("Club", "Pingbot")
+        asked = next(one for one in room.history(folded=True).messages if one.id == ping.id)
+        assert [(one.emoji, one.count) for one in asked.reactions] == [("👍", 1)]
+
+
+@pytest.mark.long
+def test_ctrl_c_reaches_only_the_example_host(env: dict[str, str], tmp_path: Path) -> None:
+    pid_file = tmp_path / "pid"
+    program = ["sh", "-c", 'echo $$ > "$0"; exec "$@"', pid_file, *REAL]
+    with subprocess.Popen(
+        [sys.executable, ROOT / "host-example/python/host.py", "demo", "--", *program],
+        env={**os.environ, **env, "PYTHONPATH": str(ROOT / "sidecar")},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
+        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # A background job ignores it.
+    ) as host:
+        assert any(line.startswith("* ticket") for line in host.stdout)
+        sidecars_group = os.getpgid(int(pid_file.read_text("utf-8")))
+        os.killpg(host.pid, signal.SIGINT)
+        # The host ends with 0 only if the sidecar has answered its `shutdown`.
+        assert (host.wait(DEADLINE_S), sidecars_group == host.pid) == (0, False)
 
 
 def test_the_guides_header() -> None:
