@@ -138,18 +138,12 @@ def test_a_member_sees_what_the_guides_bot_does(env: dict[str, str]) -> None:
     with Kukuri.open(app="member", command=list(REAL), env=own) as node, Host(env=env) as bot:
         room = node.create("Club", names=True)
         values, unread = {"INVITATION": str(room.invite())}, []
-        room.send({"text": "before the bot came"})
+        earlier = room.send({"text": "before the bot came"})
         messages, is_named = room.messages(), threading.Event()
         room.on("people", lambda people: any(one.name == "Pingbot" for one in people) and is_named.set())
         play_filled(bot, joining + naming, values, unread)
         assert is_named.wait(DEADLINE_S)
-        expect(
-            bot,
-            shown(
-                filled('{"params":{"late":true,"payload_b64":base64({"text":"before the bot came"})}}', {})
-            ),
-            unread,
-        )
+        expect(bot, {"params": {"message_id": earlier.id}}, unread)
         ping = room.send({"text": "ping"})
         play_filled(bot, replying + sharing, values, unread)
 

@@ -16,7 +16,7 @@ LONG = {
     *("bridge", "groups", "hooks", "lasting_rooms", "loops", "pace", "page_files", "pages", "pasted"),
     *("private_files", "queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
     *("enrolment", "feed_page", "inspector_page", "notifications", "tables_life", "tables_page", "timeline"),
-    *("muted", "page_types", "react_actions"),
+    *("electron_guide", "muted", "page_types", "react_actions"),
 }
 # These fork their sidecars, and run once more with the frozen program.
 FORKED = {
@@ -38,6 +38,7 @@ FORKED = {
     "page_guards",
     "previews",
     "provide",
+    "realms",
     "requests",
     "restart",
     "rooms",
@@ -51,7 +52,7 @@ FORKED = {
 # Of those, these and the long ones get the frozen program only in `make test-slow`, as many others start it.
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
-    *("changes", "early", "electron_guide", "moderation", "packaged", "previews", "tables_edits"),
+    *("changes", "early", "moderation", "packaged", "previews", "realms", "tables_edits"),
 }
 SUFFIX = ".test.mjs"
 
