@@ -147,10 +147,10 @@ def test_a_member_sees_what_the_guides_bot_does(env: dict[str, str]) -> None:
         ping = room.send({"text": "ping"})
         play_filled(bot, replying + sharing, values, unread)
 
-        _ping, reply, _reaction, shared = (messages.get(DEADLINE_S) for _ in range(4))
+        _earlier, _ping, reply, _reaction, shared = (messages.get(DEADLINE_S) for _ in range(5))
         assert reply.data == {"text": "pong", "thread": ping.id}
         assert shared.data["file"]["name"] == "report.json"
-        assert Path(room.fetch(shared.data["file"])).read_text("utf-8") == '{"pings":1}'
+        assert Path(room.fetch(shared.data["file"]).path).read_text("utf-8") == '{"pings":1}'
         assert (room.name, room.name_of(reply.person)) == ("Club", "Pingbot")
         asked = next(one for one in room.history(folded=True).messages if one.id == ping.id)
         assert [(one.emoji, one.count) for one in asked.reactions] == [("👍", 1)]
