@@ -58,6 +58,7 @@ pub struct Kukuri(Arc<Keeper>);
 
 struct Keeper {
     initialize: Value,
+    config_file: Option<PathBuf>,
     settings: Settings,
     providers: Providers,
     state: watch::Sender<State>,
@@ -93,9 +94,10 @@ struct SubscribeResult {
 
 impl Kukuri {
     /// `initialize` are its params other than `config`. Nothing runs before `run`.
-    pub(crate) fn new(initialize: Value, config: Value) -> Self {
+    pub(crate) fn new(initialize: Value, config: Value, config_file: Option<PathBuf>) -> Self {
         Self(Arc::new(Keeper {
             initialize,
+            config_file,
             settings: Settings::new(config),
             providers: Providers::default(),
             state: watch::Sender::new(State::Starting),
@@ -334,7 +336,7 @@ impl Kukuri {
     }
 
     async fn initialized(&self, program: &Path, key: Option<&Value>) -> Result<Arc<Process>> {
-        let process = Process::spawn(program)?;
+        let process = Process::spawn(program, self.0.config_file.as_deref())?;
         self.follow_all(&process).await; // before `initialize`, so that no event is missed
         let mut initialize = self.0.initialize.clone();
         initialize["config"] = self.0.settings.for_start();

@@ -6,6 +6,7 @@
 //! ```
 //! In Rust, `app.kukuri().call("topic.list", json!({}))`; in pages, `tauri-plugin-kukuri-api`.
 
+mod builder;
 mod cancel;
 mod commands;
 mod deny;
@@ -27,10 +28,12 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tauri::path::BaseDirectory;
 use tauri::plugin::{Builder, TauriPlugin};
 use tauri::webview::PageLoadEvent;
 use tauri::{AppHandle, Manager, RunEvent, Runtime, WindowEvent};
 
+pub use builder::KukuriBuilder;
 pub use error::{Error, Result};
 pub use feed::{Event, Feed, Position};
 pub use keep::{Kukuri, Reader, State};
@@ -53,12 +56,12 @@ pub struct Options {
 
 /// The plugin, as `tauri.conf.json` configures it.
 pub fn init<R: Runtime>() -> TauriPlugin<R, Option<Options>> {
-    build(None, |_| StorageKey::default())
+    build(None, None, |_| StorageKey::default())
 }
 
 /// The plugin with options that only the program knows; `tauri.conf.json` is not looked at.
 pub fn with<R: Runtime>(options: Options) -> TauriPlugin<R, Option<Options>> {
-    build(Some(options), |_| StorageKey::default())
+    build(Some(options), None, |_| StorageKey::default())
 }
 
 /// The plugin with a sealed profile. Without `options`, `tauri.conf.json` configures it.
@@ -68,11 +71,12 @@ pub fn sealed<R: Runtime>(
     options: Option<Options>,
     key: impl Fn(&AppHandle<R>) -> KeyResult + Send + Sync + 'static,
 ) -> TauriPlugin<R, Option<Options>> {
-    build(options, |app| StorageKey::new(move || key(&app)))
+    build(options, None, |app| StorageKey::new(move || key(&app)))
 }
 
 fn build<R: Runtime>(
     options: Option<Options>,
+    config_file: Option<PathBuf>,
     key_of: impl FnOnce(AppHandle<R>) -> StorageKey + Send + 'static,
 ) -> TauriPlugin<R, Option<Options>> {
     Builder::<R, Option<Options>>::new("kukuri")
@@ -93,6 +97,10 @@ fn build<R: Runtime>(
                 Some(folder) => folder,
                 None => app.path().app_local_data_dir()?.join("kukuri"),
             };
+            let config_file = match config_file {
+                Some(file) if file.is_relative() => Some(app.path().resolve(file, BaseDirectory::Resource)?),
+                other => other,
+            };
             app.manage(paths::Grants { paths: Default::default(), profile: data_dir.clone() });
             let profile = (!ephemeral).then_some(data_dir);
             app.manage(cancel::Cancelled::default());
@@ -104,7 +112,7 @@ fn build<R: Runtime>(
                 "data_dir": profile,
                 "ephemeral": ephemeral,
             });
-            let kukuri = Kukuri::new(initialize, config.unwrap_or_else(|| json!({})));
+            let kukuri = Kukuri::new(initialize, config.unwrap_or_else(|| json!({})), config_file);
             app.manage(kukuri.clone());
             app.resources_table().add(ending::Ending(kukuri.clone()));
             let key = if ephemeral { StorageKey::default() } else { key_of(app.clone()) };

@@ -60,7 +60,8 @@ mod tests {
             "net": { "bind_v4": "127.0.0.1:0", "bind_v6": null },
         });
         let client = json!({ "name": "test" });
-        let kukuri = Kukuri::new(json!({ "api_version": 1, "client": client, "ephemeral": true }), config);
+        let initialize = json!({ "api_version": 1, "client": client, "ephemeral": true });
+        let kukuri = Kukuri::new(initialize, config, None);
         let loads = Loads::default();
         let subscribe = |page| loads.subscribe(&kukuri, page, json!({}));
         let used = async || {

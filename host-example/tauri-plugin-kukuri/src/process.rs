@@ -77,8 +77,11 @@ struct Message<'a> {
 }
 
 impl Process {
-    pub fn spawn(program: &Path) -> Result<Arc<Self>> {
+    pub fn spawn(program: &Path, config_file: Option<&Path>) -> Result<Arc<Self>> {
         let mut command = CommandWrap::with_new(program, |command| {
+            if let Some(file) = config_file {
+                command.arg("--config").arg(file);
+            }
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
             #[cfg(unix)]
             inherit_stdio_only(command);
@@ -352,7 +355,7 @@ mod tests {
     // The runtime has one thread, so both calls are open before the first byte is written.
     #[tokio::test]
     async fn an_error_with_a_null_id_rejects_all_open_calls() {
-        let process = Process::spawn(&crate::find::find(None, None).unwrap()).unwrap();
+        let process = Process::spawn(&crate::find::find(None, None).unwrap(), None).unwrap();
         let ping = || process.call("ping", json!({}), None);
         // These bytes corrupt the first request, so the sidecar never answers its id.
         process.lines.lock().unwrap().as_ref().unwrap().try_send(b"{ not JSON ".to_vec()).unwrap();

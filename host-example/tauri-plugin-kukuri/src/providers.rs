@@ -72,7 +72,7 @@ mod tests {
     // Tauri's mock runtime tells of no closed window, so this test stands in for its hook.
     #[tokio::test]
     async fn a_name_stays_while_anybody_holds_it() {
-        let process = Process::spawn(&crate::find::find(None, None).unwrap()).unwrap();
+        let process = Process::spawn(&crate::find::find(None, None).unwrap(), None).unwrap();
         let providers = Providers::default();
         let params = json!({ "name": "directory", "kinds": ["resolve"] });
         for page in [None, Some("first"), Some("second")] {

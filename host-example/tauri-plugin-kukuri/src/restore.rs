@@ -54,7 +54,7 @@ impl Places {
         if let Some(key) = self.key.get().await? {
             params["storage_key_hex"] = key;
         }
-        let process = Process::spawn(&self.find_program()?)?;
+        let process = Process::spawn(&self.find_program()?, None)?;
         let answer = process.call("profile.restore", params, None).await;
         process.close().await;
         let result = answer?;

@@ -2,6 +2,8 @@
 
 #[path = "sidecar/calls.rs"]
 mod calls;
+#[path = "sidecar/config_file.rs"]
+mod config_file;
 #[path = "sidecar/deny.rs"]
 mod deny;
 #[path = "sidecar/feeds.rs"]
