@@ -282,9 +282,8 @@ async def test_each_reason_is_logged_again_after_an_hour(town, told):
 
 @in_town
 async def test_the_guides_configuration_puts_the_public_address_into_the_ticket(town):
-    (advice,) = [
-        json.loads(one) for one in blocks(ROOT / "docs/guides/keeper.md", "json") if "advertise" in one
-    ]
+    guide = ROOT / "docs/guides/keeper-operations.md"
+    (advice,) = [json.loads(one) for one in blocks(guide, "json") if "advertise" in one]
     for net, is_named in (({}, False), (advice["net"], True)):
         served = await serve(town.laptop(CONFIG | {"net": CONFIG["net"] | net}), enrol=True)
         with served.laptop._running():
