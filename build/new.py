@@ -17,11 +17,13 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from new_files import TEMPLATES, VENV_PYTHON, Template, project_files
+from vendor import REPEAT, vendor
+from vendor_manifests import Npm, Pip
 
 import packages
-from packages import ROOT, VERSION
+from packages import ROOT
 
-INSTALLED = {"vendor", "node_modules", "package-lock.json", ".venv", "requirements.txt"}
+INSTALLED = {"vendor", "node_modules", "package-lock.json", ".venv"}
 EXAMPLE = "make new DIR=../my-app"
 
 
@@ -74,30 +76,21 @@ def run(folder: Path, program: str, *arguments: str) -> None:
         sys.exit(f"{Path(program).name} has failed, so no project was made. Its reason is above.")
 
 
-def install_with_npm(folder: Path, target: packages.Target, program: list[packages.Entry]) -> None:
-    archives = {
-        "kukuri-sidecar": packages.npm_sources(packages.NODE, packages.node_client(VERSION, [target], False)),
-        target.npm_name: packages.node_program(VERSION, target, program),
-    }
-    for name, entries in archives.items():
-        packages.write_tar(folder / f"vendor/{name}-{VERSION}.tgz", entries)
-    print("installing ...", flush=True)
+def install_with_npm(folder: Path) -> None:
     # Without --include, NODE_ENV=production would leave out Vite.
     options = (
         "--include=dev",
+        "--include=optional",
         "--prefer-offline",
         "--no-audit",
         "--no-fund",
         "--no-update-notifier",
         "--loglevel=error",
     )
-    run(folder, "npm", "install", *options, *(f"./vendor/{name}-{VERSION}.tgz" for name in archives))
+    run(folder, "npm", "install", *options)
 
 
-def install_with_pip(folder: Path, target: packages.Target, program: list[packages.Entry]) -> None:
-    wheel = packages.write_wheel(folder / "vendor", VERSION, target, program)
-    (folder / "requirements.txt").write_text(f"./vendor/{wheel.name}\n")
-    print("installing ...", flush=True)
+def install_with_pip(folder: Path) -> None:
     # The Python that runs this may be the one in the clone's .venv.
     run(folder, getattr(sys, "_base_executable", sys.executable), "-m", "venv", ".venv")
     options = ("--quiet", "--disable-pip-version-check", "--no-index")
@@ -108,13 +101,14 @@ def make_project(folder: Path, template: Template, frozen: Path) -> None:
     target, program = packages.read_program(frozen)
     files = project_files(template, folder.name, target.npm_name)
     with undone_on_failure(folder, {name.partition("/")[0] for name in files} | INSTALLED):
-        (folder / "vendor").mkdir()
         for name, data in files.items():
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_bytes(data)
-        install = install_with_npm if "package.json" in files else install_with_pip
-        install(folder, target, packages.without_links(program))
-    print(f"\n{packages.needs(target, program)}")
+        kind, install = (Npm, install_with_npm) if Npm.FILE in files else (Pip, install_with_pip)
+        vendor(folder, kind, [(target, program)])
+        print("installing ...", flush=True)
+        install(folder)
+    print(f"\n{packages.needs(target, program, REPEAT)}")
     print("\nYour project is ready, and its README says how to go on. Start it with:\n")
     print(f"  cd {shlex.quote(folder.as_posix())} && {template.start}\n")
 

@@ -64,7 +64,10 @@ def project_files(template: Template, folder_name: str, program_package: str) ->
     values = {"NAME": name, "APP": f"{name}-{secrets.token_hex(4)}", "PASSWORD": secrets.token_hex(16)}
     for key, value in (values | {"PROGRAM": program_package}).items():
         files = {path: data.replace(f"__{key}__".encode(), value.encode()) for path, data in files.items()}
-    return files | tauri_files() if "tauri" in template.layers else files
+    if "tauri" in template.layers:
+        # These are the versions that the plugin is tested with; cargo drops the unused ones.
+        files |= vendored_rust() | {"src-tauri/Cargo.lock": (PLUGIN.parent / "Cargo.lock").read_bytes()}
+    return files
 
 
 def merged(base: bytes, addition: bytes) -> bytes:
@@ -74,11 +77,11 @@ def merged(base: bytes, addition: bytes) -> bytes:
     return json.dumps(about, indent=2).encode() + b"\n"
 
 
-def tauri_files() -> dict[str, bytes]:
-    """Return the plugin's crate, and the versions that it is tested with; cargo drops the unused ones."""
+def vendored_rust() -> dict[str, bytes]:
+    """Return what a Tauri project has in vendor/ beside the tarballs: the plugin's crate, and a build step."""
     crate = {f"src/{name}": data for name, data in sources(PLUGIN / "src")}
     for name in ("Cargo.toml", "build.rs", "permissions/default.toml", ".gitignore"):
         crate[name] = (PLUGIN / name).read_bytes()
     crate["LICENSE"] = (ROOT / "LICENSE").read_bytes()
     files = {f"vendor/{PLUGIN.name}/{name}": data for name, data in crate.items()}
-    return files | {"src-tauri/Cargo.lock": (PLUGIN.parent / "Cargo.lock").read_bytes()}
+    return files | {f"vendor/{name}": data for name, data in sources(ROOT / "templates/tauri/vendor")}

@@ -51,6 +51,7 @@ class Target:
     npm_os: str
     npm_cpu: str
     wheel: str  # {} is the oldest system that it runs on: a glibc, a macOS
+    machine: str  # in pip's markers, whose `sys_platform` is the same as npm_os
 
     @property
     def npm_name(self) -> str:
@@ -58,11 +59,11 @@ class Target:
 
 
 TARGETS = {  # by the format of its programs and the number that this has for the processor
-    ("ELF", 62): Target("x86_64-unknown-linux-gnu", "linux", "x64", "manylinux_{}_x86_64"),
-    ("ELF", 183): Target("aarch64-unknown-linux-gnu", "linux", "arm64", "manylinux_{}_aarch64"),
-    ("Mach-O", 0x0100_0007): Target("x86_64-apple-darwin", "darwin", "x64", "macosx_{}_x86_64"),
-    ("Mach-O", 0x0100_000C): Target("aarch64-apple-darwin", "darwin", "arm64", "macosx_{}_arm64"),
-    ("PE", 0x8664): Target("x86_64-pc-windows-msvc", "win32", "x64", "win_amd64"),
+    ("ELF", 62): Target("x86_64-unknown-linux-gnu", "linux", "x64", "manylinux_{}_x86_64", "x86_64"),
+    ("ELF", 183): Target("aarch64-unknown-linux-gnu", "linux", "arm64", "manylinux_{}_aarch64", "aarch64"),
+    ("Mach-O", 0x0100_0007): Target("x86_64-apple-darwin", "darwin", "x64", "macosx_{}_x86_64", "x86_64"),
+    ("Mach-O", 0x0100_000C): Target("aarch64-apple-darwin", "darwin", "arm64", "macosx_{}_arm64", "arm64"),
+    ("PE", 0x8664): Target("x86_64-pc-windows-msvc", "win32", "x64", "win_amd64", "AMD64"),
 }
 MACH_O = b"\xcf\xfa\xed\xfe"
 LC_VERSION_MIN_MACOSX, LC_BUILD_VERSION = 0x24, 0x32
@@ -125,7 +126,7 @@ def main() -> None:
     print(*advice, sep="\n")
 
 
-def needs(target: Target, program: list[Entry]) -> str:
+def needs(target: Target, program: list[Entry], command: str = "make packages") -> str:
     """Say which system the program needs, and how to build for older ones."""
     start = f"The program for {target.triple} needs"
     if target.npm_os == "win32":
@@ -139,7 +140,7 @@ def needs(target: Target, program: list[Entry]) -> str:
     chosen = f"PLATFORMS={'linux-64' if target.npm_cpu == 'x64' else 'linux-aarch64'}"
     return (
         f"{text} It does not start on an older Linux.\n"
-        f"Before you ship it, run `make portable {chosen}` and `make packages {chosen}` in the clone."
+        f"Before you ship it, run `make portable {chosen}` and `{command} {chosen}` in the clone."
     )
 
 
@@ -251,13 +252,19 @@ def executable(program: list[Entry]) -> str:
 # --- pip -----------------------------------------------------------------------------------------------
 
 
-def write_wheel(out: Path, version: str, target: Target, program: list[Entry]) -> Path:
-    """Write the client with the program inside, and a command that runs it (PEP 427)."""
-    oldest = oldest_macos if target.npm_os == "darwin" else oldest_glibc
-    tag = f"py3-none-{target.wheel.format(oldest(program))}"
-    about = f"kukuri_sidecar-{version}.dist-info"
+def python_sources() -> list[Entry]:
     names = [entry.name for entry in read(PYTHON) if entry.name.endswith((".py", ".pyi", "py.typed"))]
-    sources = [Entry(name, read_source(PYTHON / name)) for name in names]
+    return [Entry(name, read_source(PYTHON / name)) for name in names]
+
+
+def write_wheel(out: Path, version: str, target: Target | None, program: list[Entry]) -> Path:
+    """Write the client with the program inside, and a command that runs it (PEP 427).
+
+    Without a target it is the client alone, for any system.
+    """
+    oldest = oldest_macos if target and target.npm_os == "darwin" else oldest_glibc
+    tag = f"py3-none-{target.wheel.format(oldest(program)) if target else 'any'}"
+    about = f"kukuri_sidecar-{version}.dist-info"
     extras = "".join(
         f"Provides-Extra: {extra}\n"
         + "".join(f'Requires-Dist: {need}; extra == "{extra}"\n' for need in needs)
@@ -270,7 +277,7 @@ def write_wheel(out: Path, version: str, target: Target, program: list[Entry]) -
         f"{extras}Description-Content-Type: text/markdown\n\n"
     )
     entries = [
-        *sources,
+        *python_sources(),
         *(Entry(f"kukuri_client/sidecar/{entry.name}", entry.data, entry.mode) for entry in program),
         Entry(f"{about}/METADATA", metadata.encode() + (PYTHON / "README.md").read_bytes()),
         Entry(

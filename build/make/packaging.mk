@@ -28,6 +28,13 @@ new: ##* DIR=../my-app [TEMPLATE=react|tauri|node|python]: a project of your own
 	@$(if $(FROZEN),,$(MAKE) --silent --no-print-directory $(BINARY))
 	@$(PACKER) build/new.py $(or $(GIVEN),$(dir $(BINARY)))
 
+vendor: export VENDOR_DIR := $(value DIR)
+vendor: ##* DIR=../my-app [PLATFORMS=win-64]: add this system's program to a project of make new, or upgrade the project
+	@PYTHON="$(BASE_PYTHON)" build/need.sh python
+	@"$(BASE_PYTHON)" build/vendor.py --check
+	@$(if $(FROZEN),,$(MAKE) --silent --no-print-directory $(or $(PLATFORMS:%=dist/%/start),$(BINARY)))
+	@$(PACKER) build/vendor.py $(or $(GIVEN),$(PLATFORMS:%=dist/%/kukuri-sidecar),$(dir $(BINARY)))
+
 new-test: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## make a project of each template, delete the clone, and run all but the window (needs the npm registry)
 	@build/need.sh node npm chromium cargo webkit
 	$(PY) -m pytest -q -m slow tests/install/test_new_projects.py $(ARGS)

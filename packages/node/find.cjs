@@ -7,7 +7,10 @@ const PROGRAM = POSIX ? NAME : `${NAME}.exe`;
 const PLATFORM_PACKAGE = `${NAME}-${process.platform}-${process.arch}`;
 const FROZEN = Buffer.from("MEI\x0c\x0b\x0a\x0b\x0e"); // PyInstaller writes this marker into every executable
 const NOT_EXECUTABLE = "is not executable: restore its execute bit with chmod +x, or move it off a disk that is mounted noexec";
-const ADVICE = `With a clone of the repository beside your project, run:
+const ADVICE = `With a clone of the repository beside your project, run this in a project of make new:
+  make -C ../kukuri-sidecar vendor DIR="$PWD"
+  npm install
+In any other project, run:
   make -C ../kukuri-sidecar packages
   npm install ../kukuri-sidecar/dist/packages/kukuri-sidecar-*.tgz
 To ship a bundle, copy node_modules/${PLATFORM_PACKAGE}/program to sidecar/ beside it.

@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import signal
+import struct
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -34,6 +35,20 @@ def clone(folder: Path) -> None:
     git = ["git", "-c", "user.name=test", "-c", "user.email=test@localhost"]
     for arguments in (["init", "--quiet"], ["add", "."], ["commit", "--quiet", "--message=Copy"]):
         subprocess.run([*git, *arguments], cwd=folder, env={"PATH": os.environ["PATH"]}, check=True)
+
+
+def small_program(parent: Path, system: str, build: str = "first") -> Path:
+    """Return a frozen folder whose program has only the header by which the packer tells its system."""
+    headers = {
+        "linux": b"\x7fELF" + bytes(14) + struct.pack("<H", 62),
+        # For Apple silicon, with one load command, which asks for macOS 11 (mach-o/loader.h).
+        "mac": struct.pack("<14I", 0xFEEDFACF, 0x0100_000C, 0, 2, 1, 24, 0, 0, 0x32, 24, 1, 11 << 16, 0, 0),
+    }
+    folder = parent / f"{system}-{build}"
+    folder.mkdir(exist_ok=True)
+    (folder / "kukuri-sidecar").write_bytes(headers[system] + build.encode())
+    (folder / "kukuri-sidecar").chmod(0o755)
+    return folder
 
 
 class Terminal(NamedTuple):

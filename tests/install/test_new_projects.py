@@ -1,6 +1,7 @@
 """`make new-test`: a project of each template, installed again and run after the clone was deleted."""
 
 import os
+import platform
 import re
 import shutil
 from collections.abc import Iterator
@@ -12,12 +13,26 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 from install.guides import commands
-from install.projects import EmptyProject, clone
+from install.projects import EmptyProject, clone, small_program
+from peers import released
+from peers.launcher import BINARY
 from peers.sidecar import ROOT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 FOLDERS = {"react": "Ada's chat 庭", "tauri": "2 windows", "node": 'a "$5" list #2', "python": "C# list"}
+# npm applies --os and --cpu only to optional packages, and asks the process about all others.
+AS_MAC = "Object.defineProperties(process,{platform:{value:'darwin'},arch:{value:'arm64'}})"
+MAC_NODE = f"NODE_OPTIONS={quote(f'--import=data:text/javascript,{AS_MAC}')}"
+# pip applies --platform only to the names of wheels, and not to markers.
+MAC_PIP = """
+import sys
+from pip._vendor.packaging import markers
+mac = markers.default_environment() | {"sys_platform": "darwin", "platform_machine": "arm64"}
+markers.default_environment = lambda: dict(mac)
+from pip._internal.cli.main import main
+sys.exit(main([*sys.argv[1:], "--platform=macosx_14_0_arm64", "--only-binary=:all:"]))
+"""
 
 
 class Projects(NamedTuple):
@@ -30,6 +45,34 @@ class Projects(NamedTuple):
 
     def run(self, template: str, line: str) -> str:
         return self.shell.run(f"cd {quote(FOLDERS[template])} && {line}")
+
+    def checkout(self, template: str) -> Path:
+        """Return a copy of the files that git would give a teammate."""
+        copy = self.shell.folder / f"checkout of {template}"
+        self.run(template, "git init --quiet")
+        for name in self.run(template, "git ls-files -z --others --exclude-standard").split("\0")[:-1]:
+            (copy / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(self.folder(template) / name, copy / name)
+        return copy
+
+    def run_in(self, folder: Path, line: str) -> str:
+        return self.shell.run(f"cd {quote(str(folder))} && {line}")
+
+    def vendor(self, folder: Path, program: Path = BINARY.parent) -> str:
+        return self.run_in(ROOT, f"make -s vendor DIR={quote(str(folder))} FROZEN={quote(str(program))}")
+
+    def choose_program(self, folder: Path, system: str, processor: str) -> str:
+        """Run the project's build.rs without Tauri, and return the command's output and exit code."""
+        script = (folder / "src-tauri/build.rs").read_text().replace("tauri_build::build()", "")
+        (folder / "src-tauri/alone.rs").write_text(script)
+        variables = f"CARGO_CFG_TARGET_OS={system} CARGO_CFG_TARGET_ARCH={processor}"
+        compiled = "{ test -e alone || rustc --edition 2024 -D warnings alone.rs; }"
+        return self.run_in(folder / "src-tauri", f"{compiled} && {variables} ./alone 2>&1; echo exit $?")
+
+
+def bundled(folder: Path) -> Path:
+    (source,) = re.findall(r'"(\S+)": "sidecar/"', (folder / "src-tauri/tauri.conf.json").read_text())
+    return folder / "src-tauri" / source / "kukuri-sidecar"
 
 
 @pytest.fixture(scope="module")
@@ -99,9 +142,25 @@ def test_the_printed_command_serves_the_chat(projects: Projects) -> None:
 def test_the_window_finds_its_crate_and_its_program(projects: Projects) -> None:
     tauri = projects.folder("tauri") / "src-tauri"
     (crate,) = re.findall(r'path = "(.+)"', (tauri / "Cargo.toml").read_text())
-    (program,) = re.findall(r'"(\S+)": "sidecar/"', (tauri / "tauri.conf.json").read_text())
     assert (tauri / crate / "src/lib.rs").is_file()
-    assert "kukuri-sidecar" in projects.run("tauri", f"src-tauri/{program}kukuri-sidecar --version")
+    copy = projects.checkout("tauri")
+    mac = small_program(projects.shell.folder, "mac")
+    (copy / "node_modules").mkdir()
+    said = projects.choose_program(copy, "macos", "aarch64")
+    assert re.search(
+        "kukuri-sidecar-darwin-arm64 is not installed.*`make vendor DIR=.*exit 1", said, re.DOTALL
+    )
+    projects.vendor(copy, mac)
+    projects.run_in(copy, f"{MAC_NODE} npm install --omit=dev")
+    assert projects.choose_program(copy, "macos", "aarch64").endswith("exit 0\n")
+    assert bundled(copy).read_bytes() == (mac / "kukuri-sidecar").read_bytes()
+    projects.run_in(copy, "npm install --omit=dev")
+    assert projects.choose_program(copy, "linux", platform.machine()).endswith("exit 0\n")
+    assert "kukuri-sidecar" in projects.run_in(copy, f"{quote(str(bundled(copy)))} --version")
+    # An unchanged program is not copied again, which would make cargo build each time.
+    copied = bundled(copy).stat().st_mtime_ns
+    projects.choose_program(copy, "linux", platform.machine())
+    assert bundled(copy).stat().st_mtime_ns == copied
     assert "tauri-cli 2." in projects.run("tauri", "npm run tauri -- --version")
 
 
@@ -117,15 +176,93 @@ def test_two_copies_share_their_list(projects: Projects, template: str) -> None:
             terminal.shows("[ 'milk', 'rice' ]" if template == "node" else "['milk', 'rice']")
 
 
-def test_the_readme_upgrades_a_project_also_within_one_version(projects: Projects) -> None:
-    newer = projects.clone.with_name("newer clone")
-    clone(newer)
-    (newer / "packages/node/added.mjs").write_text("// new")
-    (projects.shell.folder / "kukuri-sidecar").symlink_to(newer)
-    *_, make, copy, install = commands(projects.folder("node") / "README.md")
-    projects.run("node", make.replace("../newer", quote(str(projects.shell.folder / "newer"))))
-    projects.run("node", f"{copy} && {install}")
-    added = projects.folder("node") / "node_modules/kukuri-sidecar/added.mjs"
-    assert added.is_file()
-    projects.run("node", "npm ci")
-    assert added.is_file()
+@pytest.mark.parametrize("template", ["node", "react"])
+def test_npm_installs_one_project_on_linux_and_on_a_mac(projects: Projects, template: str) -> None:
+    copy = projects.checkout(template)
+
+    def install(command: str, on_mac: bool) -> list[str]:
+        """Install into an empty node_modules, and return the systems whose programs are there."""
+        shutil.rmtree(copy / "node_modules", ignore_errors=True)
+        line = f"npm {command} --omit=dev {'--offline' if template == 'node' else ''}"
+        projects.run_in(copy, f"{MAC_NODE} {line} --os=darwin --cpu=arm64" if on_mac else line)
+        return [path.parent.name.split("-")[2] for path in copy.glob("node_modules/kukuri-sidecar-*/program")]
+
+    assert install("ci", on_mac=True) == install("install", on_mac=True) == []
+    command = "node node_modules/kukuri-sidecar/command.mjs --version"
+    assert " vendor DIR=" in projects.run_in(copy, f"! {MAC_NODE} {command} 2>&1")
+    assert install("ci", on_mac=False) == ["linux"]
+
+    # The project comes from a clone with another commit.
+    assert "linux-gnu is stale" in projects.vendor(copy, small_program(projects.shell.folder, "mac"))
+    assert install("install", on_mac=True) == ["darwin"]
+    lock = (copy / "package-lock.json").read_text()
+    assert install("ci", on_mac=False) == install("install", on_mac=False) == ["linux"]
+    assert "kukuri-sidecar" in projects.run_in(copy, command)
+    assert (copy / "package-lock.json").read_text() == lock
+    assert install("ci", on_mac=True) == ["darwin"]
+
+
+def test_pip_installs_one_project_on_linux_and_on_a_mac(projects: Projects) -> None:
+    copy, mac = projects.checkout("python"), small_program(projects.shell.folder, "mac")
+    python = quote(str(projects.folder("python") / ".venv/bin/python"))
+
+    def install(pip: str, target: str) -> Path:
+        projects.run_in(copy, f"{python} {pip} install --target {target} -r requirements.txt")
+        return copy / target / "kukuri_client/sidecar/kukuri-sidecar"
+
+    assert not install(f"-c {quote(MAC_PIP)}", "before").exists()
+    assert " vendor DIR=" in projects.run_in(copy, "! PYTHONPATH=before before/bin/kukuri-sidecar 2>&1")
+    assert "linux-gnu is stale" in projects.vendor(copy, mac)
+    assert install(f"-c {quote(MAC_PIP)}", "mac").read_bytes() == (mac / "kukuri-sidecar").read_bytes()
+    assert install("-m pip", "linux").read_bytes() == BINARY.read_bytes()
+
+
+@pytest.mark.parametrize("template", ["tauri", "python"])
+def test_a_project_of_0_8_0_is_upgraded(projects: Projects, template: str) -> None:
+    folder, old = projects.shell.folder / f"old {template}", small_program(projects.shell.folder, "linux")
+    arguments = f"TEMPLATE={template} DIR={quote(str(folder))} FROZEN={quote(str(old))}"
+    projects.run_in(released.folder_of(released.TENTH), f"make -s new {arguments}")
+    archives = [*folder.glob("vendor/*.tgz"), *folder.glob("vendor/*.whl")]
+    script = folder / ("src-tauri/build.rs" if template == "tauri" else "requirements.txt")
+    mine = "// mine\n" if template == "tauri" else "# mine\n"
+    script.write_text(mine + script.read_text())
+    if template == "tauri":
+        refused = projects.run_in(folder, f"! {MAC_NODE} npm install --os=darwin --cpu=arm64 2>&1")
+        assert "EBADPLATFORM" in refused
+
+    (install,) = re.findall("now run `(.+?)`", projects.vendor(folder))
+    projects.run_in(folder, install)
+    assert archives and not any(path.exists() for path in archives)
+    assert script.read_text().startswith(mine)
+    if template == "python":
+        assert "kukuri-sidecar" in projects.run_in(folder, ".venv/bin/kukuri-sidecar --version")
+        return
+    assert projects.choose_program(folder, "linux", platform.machine()).endswith("exit 0\n")
+    assert bundled(folder).read_bytes() == BINARY.read_bytes()
+    plugin = quote(str(ROOT / "host-example/tauri-plugin-kukuri"))
+    projects.run_in(folder, f"diff -r vendor/tauri-plugin-kukuri/src {plugin}/src")
+    projects.run_in(folder, f"{MAC_NODE} npm ci --omit=dev")
+
+
+@pytest.mark.parametrize(
+    ("template", "source", "installed"),
+    [
+        ("node", "node/added.mjs", "node_modules/kukuri-sidecar/added.mjs"),
+        ("python", "python/kukuri_client/added.py", ".venv/lib/*/site-packages/kukuri_client/added.py"),
+    ],
+)
+def test_the_readme_upgrades_a_project_also_within_one_commit(
+    projects: Projects, template: str, source: str, installed: str
+) -> None:
+    newer = projects.shell.folder / "kukuri-sidecar"
+    if not newer.exists():
+        clone(newer)
+    *_, make, install = commands(projects.folder(template) / "README.md")
+    # Packing the real program four times would only take longer.
+    make += f" FROZEN={quote(str(small_program(projects.shell.folder, 'linux')))}"
+    for text in ("first", "second"):
+        (newer / "packages" / source).write_text(text)
+        projects.run(template, f"{make} && {install}")
+        assert projects.run(template, f"cat {installed}") == text
+    if template == "node":
+        assert projects.run(template, f"npm ci >&2 && cat {installed}") == "second"

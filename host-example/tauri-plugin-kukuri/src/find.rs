@@ -105,8 +105,9 @@ fn search(
         }
     }
     Err(missing(format!(
-        "kukuri-sidecar was not found. Looked at:\n  {}\nRun `make packages` in its repository, unpack the \
-         archive for {} as src-tauri/sidecar/ and add that folder to `bundle.resources`; or set \
+        "kukuri-sidecar was not found. Looked at:\n  {}\nFor a project of `make new`, run `make vendor \
+         DIR=<your project>` in its repository, and then `npm install`. Otherwise run `make packages` there, \
+         unpack the archive for {} as src-tauri/sidecar/ and add that folder to `bundle.resources`; or set \
          KUKURI_SIDECAR_BIN.",
         tried.join("\n  "),
         target_triple().unwrap_or_default(),

@@ -19,7 +19,10 @@ NOT_EXECUTABLE = (
     "is not executable: restore its execute bit with chmod +x, or move it off a disk that is mounted noexec"
 )
 ADVICE = (
-    "With a clone of the repository in ../kukuri-sidecar, run:\n"
+    "With a clone of the repository in ../kukuri-sidecar, run this in a project of make new:\n"
+    '  make -C ../kukuri-sidecar vendor DIR="$PWD"\n'
+    "  pip install -r requirements.txt\n"
+    "In any other project, run:\n"
     "  make -C ../kukuri-sidecar packages\n"
     "  pip install --force-reinstall ../kukuri-sidecar/dist/packages/*.whl\n"
     "PyInstaller bundles the program of that wheel. For another frozen app or a zipapp, copy the clone's\n"
