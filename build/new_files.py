@@ -78,7 +78,7 @@ def merged(base: bytes, addition: bytes) -> bytes:
 
 
 def vendored_rust() -> dict[str, bytes]:
-    """Return what a Tauri project has in vendor/ beside the tarballs: the plugin's crate, and a build step."""
+    """Return the sources in a Tauri project's vendor/: the plugin's crate, and a build step."""
     crate = {f"src/{name}": data for name, data in sources(PLUGIN / "src")}
     for name in ("Cargo.toml", "build.rs", "permissions/default.toml", ".gitignore"):
         crate[name] = (PLUGIN / name).read_bytes()

@@ -54,8 +54,8 @@ class Npm:
         for system, spec in self.specs.items():
             if system not in self.archives():
                 raise RefusedError(
-                    f"{self.file.path} takes {npm_name(system)} from {spec!r}, which `make new` did not write. "
-                    "To let `make vendor` manage it, delete that line."
+                    f"{self.file.path} takes {npm_name(system)} from {spec!r}, which `make new` "
+                    "did not write. To let `make vendor` manage it, delete that line."
                 )
 
     def naming(self, archives: Archives) -> bytes:

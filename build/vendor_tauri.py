@@ -1,4 +1,4 @@
-"""What `make vendor` changes in a Tauri project: the sources in vendor/, and how the build finds the program."""
+"""What `make vendor` changes in a Tauri project: its vendored Rust, and how it finds the program."""
 
 import hashlib
 import re

@@ -106,7 +106,7 @@ def test_make_checks_the_folder_as_typed_before_it_builds(tmp_path: Path) -> Non
         ["make", "vendor", f"DIR=~/{name}/"], cwd=ROOT, env=env, capture_output=True, text=True
     )
     assert f"{tmp_path / name} is not a project" in done.stderr
-    assert "vendor.py" not in done.stdout and "freezing" not in done.stdout
+    assert done.stdout == ""
 
 
 def test_a_second_system_joins_and_all_else_in_package_json_stays(tmp_path: Path) -> None:

@@ -232,7 +232,7 @@ def test_a_project_of_0_8_0_is_upgraded(projects: Projects, template: str) -> No
 
     (install,) = re.findall("now run `(.+?)`", projects.vendor(folder))
     projects.run_in(folder, install)
-    assert archives and not any(path.exists() for path in archives)
+    assert {path.exists() for path in archives} == {False}
     assert script.read_text().startswith(mine)
     if template == "python":
         assert "kukuri-sidecar" in projects.run_in(folder, ".venv/bin/kukuri-sidecar --version")
