@@ -69,11 +69,11 @@ def vendor(folder: Path, kind: type[Manifest], programs: list[Program]) -> list[
         if path.exists() and path.read_bytes() != data and not is_as_packed(path):
             raise RefusedError(f"{path} was changed after we packed it. Move it out of vendor/ first.")
     changes = {f"vendor/{archive.name}": data for archive, data in packed.items()} | tauri
-    for name, data in (changes | {kind.FILE: manifest.naming(archives)}).items():
-        if data is None:
+    for name, content in (changes | {kind.FILE: manifest.naming(archives)}).items():
+        if content is None:
             (folder / name).unlink(missing_ok=True)
         else:
-            write(folder / name, data)
+            write(folder / name, content)
     for path in sorted((folder / "vendor").iterdir()):
         old = kind.archive(path.name)
         if old and new.get(old.system, old) != old:
