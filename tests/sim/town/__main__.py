@@ -12,11 +12,12 @@ import os
 import re
 import sys
 import traceback
-from collections import defaultdict
+from collections import Counter, defaultdict
 from functools import partial
 from statistics import median
 
-from sim.town import bad_lines, lives, quiet, stories, traffic
+from peers import released
+from sim.town import bad_lines, lives, moderation_lives, quiet, stories, traffic
 from sim.town.system import OURS, released_program
 
 PARTS = ("stories", "quiet", "lines", "lives", "traffic")
@@ -75,6 +76,27 @@ def report_lives(pool, seeds, is_verbose):
     return not failed
 
 
+def moderate(seed):
+    """Odd seeds have a member and a keeper of 0.8.0, and two of three seeds have further events."""
+    release = released_program(released.TENTH) if seed % 2 else None
+    try:
+        return dict(moderation_lives.tell(seed, seed % 3, release)), None
+    except Exception:
+        return {}, traceback.format_exc()
+
+
+def report_moderation(pool, seeds, is_verbose):
+    failed, total = 0, Counter()
+    for seed, (seen, broken) in zip(seeds, pool.imap(moderate, seeds), strict=True):
+        failed += bool(broken)
+        total.update(seen)
+        if broken or is_verbose:
+            print(f"seed {seed}: {broken or seen}", flush=True)
+    print(", ".join(f"{name}: {number}" for name, number in sorted(total.items())))
+    print(f"{len(seeds) - failed} of {len(seeds)} lives of moderated groups keep their invariants")
+    return not failed
+
+
 def report_traffic(pool, names, is_released):
     results = [pool.apply_async(count, (name, is_released)) for name in names]
     is_kept = True
@@ -92,7 +114,7 @@ def main():
         "town", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
     add = parser.add_argument
-    add("--only", nargs="+", choices=PARTS, default=PARTS, help="these parts")
+    add("--only", nargs="+", choices=(*PARTS, "moderation"), default=PARTS, help="default: all but the last")
     add("--seeds", type=int, default=200, metavar="N", help="so many stories; default 200")
     add("--first", type=int, default=0, metavar="SEED", help="the first story's seed")
     add("-v", action="store_true", help="also print the stories that keep their times")
@@ -100,7 +122,7 @@ def main():
     add("--released", action="store_true", help="count the traffic of version 0.4.0 instead")
     add("--workers", type=int, default=os.cpu_count(), metavar="N", help="default: one for each core")
     options = parser.parse_args()
-    if options.only != ["lives"]:
+    if {*options.only} - {"lives", "moderation"}:
         released_program()
     gc.freeze()
     gc.set_threshold(20_000)  # as in tests/conftest.py
@@ -114,6 +136,8 @@ def main():
             results.append(report_bad_lines(pool, seeds, options.v))
         if "lives" in options.only:
             results.append(report_lives(pool, seeds, options.v))
+        if "moderation" in options.only:
+            results.append(report_moderation(pool, seeds, options.v))
         if "traffic" in options.only:
             names = [name for name in traffic.LIVES if re.search(options.match, name)]
             results.append(report_traffic(pool, names, options.released))

@@ -225,7 +225,9 @@ class ModeratedGroup:
     async def approve(self, admin, applicant):
         person = applicant.asks_as
         self.persons.setdefault(person, applicant)
-        await self._act(admin, "group.approve", {"Admit": ("approve", person)}, endpoint_id=applicant.laptop.id)
+        await self._act(
+            admin, "group.approve", {"Admit": ("approve", person)}, endpoint_id=applicant.laptop.id
+        )
 
     async def decline(self, admin, *applicants):
         ids, before = [one.laptop.id for one in applicants], len(admin.log.entries)

@@ -1,13 +1,4 @@
-"""The eight promises of moderation. Each complaint begins with the number of the one that is broken.
-
-1. Devices with the same records agree on rulings and roles, whatever the order and their clocks.
-2. Every active person came by a personal invitation or an admin's approval.
-3. No admin is read-only, and nobody who can write is hidden.
-4. At rest, pages, counts, tallies and each cursor's sum equal the stored messages minus the hidden ones.
-5. Hiding and unhiding leave messages, files and read marks as they were.
-6. A sidecar that knows a ruling signs nothing that it forbids.
-7. No number of requests or declines keeps a guest's request from being held, or a removal from being written.
-8. Every release stores every record, and hears the next removal.
+"""The invariants of docs/wire/rulings.md. Each complaint begins with the number of the one that is broken.
 
 The life itself checks 7, and the answer to each write for 6.
 """
@@ -91,13 +82,18 @@ async def of_pages(life, device, messages):
         filters = CURSORS[name]
         page = {one["message_id"]: tally(one) for one in await listed(device, limit=64, **filters)}
         # A release does not give again what a later version has reported as retracted.
-        for what, found in {"page": page, "cursor": rows if device.is_old else device.reader.sums[name]}.items():
+        for what, found in {
+            "page": page,
+            "cursor": rows if device.is_old else device.reader.sums[name],
+        }.items():
             if wrong := [one for one in found | rows if found.get(one) != rows.get(one)]:
                 yield f"4: the {what} '{name}' of {device} is wrong on {[life.sent[one].data for one in wrong]}"
         if (number := await count(device, **filters)) != len(rows):
             yield f"4: {device} counts {number} for '{name}', and not {len(rows)}"
         marks = Counter() if name == "private" else life.marks[device.who]
-        others = (messages[one] for one in rows if life.persons[sent[one].person] is not life.persons[device.who])
+        others = (
+            messages[one] for one in rows if life.persons[sent[one].person] is not life.persons[device.who]
+        )
         unread = sum(one["author_seq"] > marks[session(one)] for one in others)
         if (number := await count(device, unread=True, **filters)) != unread:
             yield f"5: {device} has {number} unread for '{name}', and not {unread}"
@@ -106,7 +102,9 @@ async def of_pages(life, device, messages):
 def _rows(shown):
     """Return the tally of each message that each of ``CURSORS`` must list."""
     public = {name: one for name, one in shown.items() if not one.readers}
-    votes = {(one.data["target"], one.data["emoji"], one.person) for one in public.values() if "emoji" in one.data}
+    votes = {
+        (one.data["target"], one.data["emoji"], one.person) for one in public.values() if "emoji" in one.data
+    }
     return {
         "plain": {name: {} for name in public},
         "dogs": {name: {} for name, one in public.items() if one.data.get("channel") == "dogs"},

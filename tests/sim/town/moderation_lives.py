@@ -24,14 +24,15 @@ SMALL = {
     "node.groups.hiding.STEP_ROWS": 1,  # So a kill can come in the middle of a sweep.
 }
 CLOCKS_S = (-7_200, -90, 0, 45)
+EVENTS = ("decide_apart", "rule_apart", "hide", "leave_and_return", "flood")
 
 
 class Life(ModeratedGroup):
-    async def live(self, extras):
-        """Have each event once, and ``extras`` more."""
+    async def live(self, names, extras):
+        """Have each of the named events once, and ``extras`` more."""
         await self.found()
         self.mishaps = []
-        events = [self.decide_apart, self.rule_apart, self.hide, self.leave_and_return, self.flood]
+        events = [getattr(self, name) for name in names]
         events += self.rng.choices([*events, self.rule_apart, self.rule_apart, self.unhide], k=extras)
         self.rng.shuffle(events)
         await self.chat(self.devices, 6)
@@ -91,7 +92,7 @@ class Life(ModeratedGroup):
     async def rule_apart(self):
         """Both admins rule on the same few persons, while the members write."""
         await self._reinstate_ben()
-        persons = [(await self._victim()).who, self.dee.who]
+        persons = [(await self._victim()).who, self.dee.who, *(one.who for one in self.devices if one.is_old)]
         async with self._apart():
             for _ in range(3):
                 person, method = self.rng.choice(persons), self.rng.choice(("read_only", "admins_only"))
@@ -193,6 +194,8 @@ class Life(ModeratedGroup):
             await self.rest()
             assert person not in self.view(self.ada).hidden
         await self.remove(self.ada, self.dee.who, hides=True)
+        for old in [one for one in self.devices if one.is_old]:
+            await self._ignore_a_ruling(old)
 
     # --- their parts ----------------------------------------------------------------------------------------
 
@@ -201,7 +204,9 @@ class Life(ModeratedGroup):
         return view.is_in(person) and view.role(person) == "member"
 
     def _tickets(self, person):
-        return [one.data["ticket"] for one in self.sent.values() if one.person == person and "ticket" in one.data]
+        return [
+            one.data["ticket"] for one in self.sent.values() if one.person == person and "ticket" in one.data
+        ]
 
     async def _victim(self):
         """Return a plain member whom the rest of the life can do without."""
@@ -214,6 +219,15 @@ class Life(ModeratedGroup):
             await self.settle_in(victim)
         await sleep(1)
         return victim
+
+    async def _ignore_a_ruling(self, old):
+        """A release posts although it is read-only, and removal with hiding is the remedy."""
+        await self.set_role(old.who, "member")
+        await self.set_read_only(self.ada, old.who, True)
+        await self.rest()
+        await self.write(old, "post")
+        await self.rest()
+        await self.remove(self.ada, old.who, hides=True)
 
     async def _reinstate_ben(self):
         await self.set_role(self.ben.who, "admin")
@@ -272,7 +286,9 @@ class Life(ModeratedGroup):
         """Yield an admin, whose act meets another device in trouble. The troubles take turns."""
         is_ben_admin = self.view(self.ada).role(self.ben.who) == "admin"
         admin = self.rng.choice([self.ada, self.ben][: 1 + is_ben_admin])
-        device = self.rng.choice([one for one in self.devices if one not in (admin, spared) and not one.is_old])
+        device = self.rng.choice(
+            [one for one in self.devices if one not in (admin, spared) and not one.is_old]
+        )
         if not self.mishaps:
             self.mishaps = [self._killed, self._restored, *[self._downgraded] * bool(self.release)]
             self.rng.shuffle(self.mishaps)
@@ -340,13 +356,13 @@ class Life(ModeratedGroup):
                 self.seen["a promotion meets a ruling"] += kinds == {"promote", "read_only"}
 
 
-def tell(seed, extras=0, release=None):
+def tell(seed, extras=0, release=None, events=EVENTS):
     """Return what has happened in this seed's life. ``release`` adds a member, a keeper and a downgrade."""
 
     async def story(town):
         life = Life(town, release)
         try:
-            await life.live(extras)
+            await life.live(events, extras)
         except Exception as error:
             error.add_note("\n".join(life.told))
             raise
