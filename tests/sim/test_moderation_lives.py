@@ -7,8 +7,8 @@ from sim.town.moderation_lives import tell
 
 
 def test_a_short_life_keeps_the_invariants():
-    seen = tell(0, events=("rule_apart", "hide", "flood"))
-    assert seen.keys() >= {"read_only", "hidden", "shown again", "killed in a sweep", "restored", "flood"}
+    seen = tell(0, events=("hide", "leave_and_return", "flood"))
+    assert seen.keys() >= {"refused as read_only", "shown again", "killed in a sweep", "restored", "flood"}
 
 
 @pytest.mark.long

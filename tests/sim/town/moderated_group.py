@@ -1,7 +1,7 @@
 """A moderated group in the town: its devices, and the single acts of admins and members.
 
-Each act goes through the RPC methods, and is noted for ``moderation_model``. Of the product's inside, only the
-ids, parents, signers and kinds of a device's records are read, to tell who has heard of what.
+Each act goes through the RPC methods, and is noted for ``moderation_model``. Of the product's inside, only
+the ids, parents, signers and kinds of a device's records are read, to tell who has heard of what.
 """
 
 from asyncio import gather, sleep
@@ -184,7 +184,7 @@ class ModeratedGroup:
         self.acts.append(Act(kind, by, subject, is_on, entry.id, known))
 
     async def _act(self, device, method, acts, **params):
-        """``acts`` has the model's word, subject and value for each kind of record that the call may write."""
+        """``acts`` has the model's word, subject and value for each kind of record that may be written."""
         log, before, signers = device.log, set(device.log.by_id), (device.laptop.id, device.who)
         self.tell(f"{device}: {method} {[(one[0], (one[1] or '')[:4], *one[2:]) for one in acts.values()]}")
         call = self.town.loop.create_task(device.call(method, **params))
@@ -282,7 +282,7 @@ class ModeratedGroup:
         self.tell(f"{device} writes {text}: {ruling or 'done'}")
         verdicts = {one.forbids(device.who, kind, receiver) for one in (view, self.view(device))}
         assert device.is_old or ruling in verdicts, f"6: {device} answers {ruling} to {text}, not {verdicts}"
-        self.seen[ruling and f"refused as {ruling}" or kind] += 1
+        self.seen[f"refused as {ruling}" if ruling else kind] += 1
         self.seen["a release ignores a ruling"] += device.is_old and None not in verdicts
 
     async def mark_read(self, device):

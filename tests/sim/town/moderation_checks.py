@@ -87,7 +87,7 @@ async def of_pages(life, device, messages):
             "cursor": rows if device.is_old else device.reader.sums[name],
         }.items():
             if wrong := [one for one in found | rows if found.get(one) != rows.get(one)]:
-                yield f"4: the {what} '{name}' of {device} is wrong on {[life.sent[one].data for one in wrong]}"
+                yield f"4: {device}'s {what} '{name}' is wrong on {[life.sent[one].data for one in wrong]}"
         if (number := await count(device, **filters)) != len(rows):
             yield f"4: {device} counts {number} for '{name}', and not {len(rows)}"
         marks = Counter() if name == "private" else life.marks[device.who]
