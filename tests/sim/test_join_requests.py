@@ -422,6 +422,75 @@ async def test_an_account_applies_with_one_device_and_the_others_follow(town):
     await lists(ada, other, {})
 
 
+async def two_applicants_of_one_account(town):
+    ada, phone, laptop = [await accounts.start(town) for _ in range(3)]
+    recovery = (await phone.call("account.create"))["recovery"]
+    await accounts.link(phone, laptop)
+    topic = await group(ada, "club")
+    link = await door(ada, topic)
+    for one in (phone, laptop):
+        await apply(one, link)
+    await lists(ada, topic, {phone: "", laptop: ""}, patience_s=20)
+    return ada, phone, laptop, topic, recovery
+
+
+@pytest.mark.parametrize("second", ["waiting", "declined", "away"])
+@in_town
+async def test_an_accounts_second_applicant_follows_the_first(town, second):
+    ada, phone, laptop, topic, recovery = await two_applicants_of_one_account(town)
+    if second == "declined":
+        await decide(ada, "decline", topic, laptop)
+        await has(laptop, topic, "standing", "declined", patience_s=40)
+    elif second == "away":
+        await laptop.quit()
+    await decide(ada, "approve", topic, phone)
+    if second == "away":
+        await sleep(10)
+        await laptop.start()
+    await has(laptop, topic, "standing", "active", patience_s=15)
+    await accounts.sees(ada, topic, [ada], [phone, laptop])
+    await lists(ada, topic, {})
+    await sleep(5)
+    assert not await members(laptop, topic, "has_person_key")
+    await phone.call("account.unlock", recovery=recovery)
+    assert (await phone.call("account.remove", endpoint_id=laptop.id))["exposed"] == []
+
+
+@in_town
+async def test_a_second_applicant_that_was_approved_before_it_could_follow_keeps_its_key(town):
+    ada, phone, laptop, topic, _ = await two_applicants_of_one_account(town)
+    await laptop.quit()
+    await decide(ada, "approve", topic, phone)
+    await sleep(10)
+    await phone.call("topic.leave", topic_id=topic, forget=False)
+    await decide(ada, "approve", topic, laptop)
+    await ada.quit()
+    await laptop.start()
+    await accounts.until(lambda: members(laptop, topic, "awaits_approval"), False, 20)
+    await ada.start()
+    await has(laptop, topic, "standing", "active", patience_s=60)
+    await sleep(10)
+    assert await members(laptop, topic, "has_person_key")
+    assert "different persons" in (await accounts.get(laptop, "rooms"))[0]["note"]
+
+
+@in_town
+async def test_a_refused_link_of_the_account_does_not_replace_a_new_request(town):
+    ada, phone, laptop, topic, _ = await two_applicants_of_one_account(town)
+    await laptop.quit()
+    await decide(ada, "approve", topic, phone)
+    await sleep(10)
+    await phone.call("topic.leave", topic_id=topic, forget=False)
+    await decide(ada, "remove", topic, phone)
+    await laptop.start()
+    await has(laptop, topic, "standing", "withdrawn", patience_s=30)
+    await sleep(5)
+    await apply(laptop, await door(ada, topic), greeting="again")
+    await sleep(60)
+    await lists(ada, topic, {laptop: "again"})
+    assert await members(laptop, topic, "request") == "held"
+
+
 def test_five_applicants_delay_no_guest():
     assert run(applicants.story, 0, 5, 40).broken() == []
 

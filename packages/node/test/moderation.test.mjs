@@ -187,6 +187,24 @@ test("a slow loop gets an unhidden message once, and a conversation that was clo
   await Promise.all([ada.leave(), ben.leave()]);
 });
 
+test("badges of private messages follow the hiding of somebody who wrote nothing else", LIMIT, async (t) => {
+  const [ada, ben, cem] = await groupOf([...nodes, fleeting]);
+  const { person } = ben;
+  for (const room of [ada, cem]) await ben.sendPrivate(room.person, "letter");
+  await eventually(() => Promise.all([ada, cem].map((room) => room.count({ withPerson: true }))), [1, 1]);
+  const stores = [unreadStore(ada, "", { withPerson: person }), unreadStore(cem, "", { withPerson: person }), countStore(cem, { withPerson: true, folded: true })];
+  const badges = stores.map((store) => follow(t, store));
+  const seen = () => badges.map((badge) => badge().data);
+  await eventually(seen, [1, 1, 1]);
+  for (let round = 0; round < 2; round++) {
+    await ada.remove(person, { hideMessages: true });
+    await eventually(seen, [0, 0, 0]);
+    await ada.unhide(person);
+    await eventually(seen, [1, 1, 1]);
+  }
+  await Promise.all([ada.leave(), ben.leave(), cem.leave()]);
+});
+
 test("a page asks to join with `talk`, sees requests with `default`, and decides only with `groups`", LIMIT, async (t) => {
   const ada = await host.create("Paged");
   const [reader, admin] = [await roomOf(await page(t, host, "talk", "invite"), ada), await roomOf(await page(t, host, "talk", "groups"), ada)];

@@ -80,7 +80,9 @@ def _move(profile: Profile, keys: GroupKeys, former: list[SecretKey], device: Se
             group.log.add(content, is_trusted=True)
     # Anybody else may have been removed since the backup, and would never learn that the admission is void.
     if not asking.holds_owner_key(group.log, keys):
-        return None if keys.person else KEYLESS
+        # A device that had applied, and then came by a link, keeps a key that is nobody's.
+        is_unused = keys.bound and asking.public_key(keys.person) not in group.log.by_key
+        return None if keys.person and not is_unused else KEYLESS
     size, request = len(group.log.entries), asking.by_ticket(group.roster, device, keys)[0]
     if group.can_write and (via := group.judge(request)[0]):
         group.admit(via, request)

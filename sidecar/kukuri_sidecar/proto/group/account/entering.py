@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.proto.group.account import removing
 from kukuri_sidecar.proto.group.account.driver import Join, Plan
-from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
+from kukuri_sidecar.proto.group.account.survey import Survey, has_removed, has_unused_key
 from kukuri_sidecar.proto.group.asking import by_ticket, came_by, public_key
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.keyring import random_bytes
@@ -24,6 +24,7 @@ class Entering:
 
     def __init__(self) -> None:
         self._tried: dict[bytes, dict[bytes, int]] = {}  # When each way was last taken, by room.
+        self._refused: dict[bytes, bytes] = {}  # The last link that a member has refused, by room.
         # The groups that have removed us and that the host has added, until it gives them other keys.
         self.returning: dict[bytes, GroupKeys] = {}
 
@@ -48,6 +49,10 @@ class Entering:
     def _enter(self, survey: Survey, room: bytes, group: Group | None, plan: Plan) -> None:
         ledger, tried, now = survey.ledger, self._tried[room], survey.home.wall_ms()
         ways = _ways(survey, room, group)
+        if group and group.keys.bound and group.refusal == "withdrawn":
+            self._refused[room] = group.keys.bound
+        if is_applicant := bool(group and group.keys.door):  # A dead link must not end its request again.
+            ways = [one for one in ways if one.bound != self._refused.get(room)]
         plan.is_waiting |= bool(ways or (group and survey.paper))
         if group:
             tried.setdefault(_name(group.keys), now)
@@ -62,7 +67,7 @@ class Entering:
             group and not _original(group) and (group.requests() or (keys.restores and room in survey.links))
         )
         may_wait = _name(keys) in tried or (is_asking and group and group.standing == "waiting")
-        if may_wait and any(0 <= now - one < TURN_MS for one in tried.values()):
+        if may_wait and not is_applicant and any(0 <= now - one < TURN_MS for one in tried.values()):
             return
         self._tried[room] = {name: tried[name] for name in list(tried)[-64:]} | {_name(keys): now}
         if group:
@@ -71,9 +76,8 @@ class Entering:
                 group.wrote()
                 return
         best, old = survey.best_report(room), ledger.rooms.get(room)
-        ledger.rooms[room] = replace(
-            best, state="waiting", has_key=bool(keys.person or (old and old.has_key))
-        )
+        has_key = keys.restores or (keys.person and not (group and has_unused_key(group)))
+        ledger.rooms[room] = replace(best, state="waiting", has_key=bool(has_key or (old and old.has_key)))
         if keys.restores and not (group and group.keys.person == keys.person):
             ledger.borrowed[room] = public_key(keys.person)
         keys.is_saved = False
@@ -110,8 +114,8 @@ def _admit_owner(group: Group) -> None:
 
 
 def _is_left_alone(survey: Survey, room: bytes, group: Group) -> bool:
-    """The account neither undoes a removal nor replaces an invitation that the host has given."""
-    is_hosts = _has_own_key(survey, room, group) or room not in survey.ledger.rooms
+    """The account neither undoes a removal nor replaces a personal invitation that the host has given."""
+    is_hosts = not group.keys.door and (_has_own_key(survey, room, group) or room not in survey.ledger.rooms)
     is_asking = is_hosts and group.standing == "waiting" and group.keys.ticket and not group.log.entries
     return bool(is_asking) or room in survey.ledger.local or has_removed(group, survey.own_id)
 

@@ -12,7 +12,7 @@ from kukuri_sidecar.proto.group import bound_links
 from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.proto.group.account.home import paper_id
 from kukuri_sidecar.proto.group.account.removing import cleared
-from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
+from kukuri_sidecar.proto.group.account.survey import Survey, has_removed, has_unused_key
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Grant
 from kukuri_sidecar.wire.account import (
@@ -50,7 +50,8 @@ def note_groups(survey: Survey, leaving: Collection[bytes], returning: Collectio
         elif report and report.state == "in":
             report = replace(report, state="left" if group and group.is_removed else "waiting")
         if report:
-            ledger.rooms[room] = replace(report, has_key=True) if group and group.keys.person else report
+            has_key = group and group.keys.person and not has_unused_key(group)
+            ledger.rooms[room] = replace(report, has_key=True) if has_key else report
     for room, report in ledger.rooms.items():
         ledger.rooms[room] = replace(report, known=known(survey, room, report))
 

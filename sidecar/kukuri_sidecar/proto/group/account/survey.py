@@ -9,6 +9,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.group.account import home as homes
 from kukuri_sidecar.proto.group.account.driver import Driver
 from kukuri_sidecar.proto.group.account.paper import Paper
+from kukuri_sidecar.proto.group.asking import public_key
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire.account import (
     MAX_KEYS,
@@ -172,6 +173,12 @@ class Survey:
             for original in ledger.former.get(device, ()):
                 ledger.holds.setdefault(original, set()).add(device)
         self.devices.update((one, "held") for one in self.present if self.causes(one))
+
+
+def has_unused_key(group: Group) -> bool:
+    """Return whether a device's person key is only that of a request which the log has not admitted."""
+    keys = group.keys
+    return bool(keys.person and (keys.door or keys.bound)) and public_key(keys.person) not in group.log.by_key
 
 
 def has_removed(group: Group, device: bytes) -> bool:
