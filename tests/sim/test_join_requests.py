@@ -251,6 +251,53 @@ async def test_a_decline_stands_until_a_personal_invitation(town):
     assert await town.talk([(topic, [ada, eve])]) < 2
 
 
+@pytest.mark.parametrize("standing", ["declined", "withdrawn"])
+@in_town
+async def test_an_applicant_remembers_its_refusal_until_it_has_another_invitation(town, standing):
+    ada, eve, topic, link = await club(town)
+    await apply(eve, link)
+    await lists(ada, topic, {eve: ""})
+    if standing == "declined":
+        await decide(ada, "decline", topic, eve)
+    else:
+        (request,) = await members(ada, topic, "join_requests")
+        await ada.call("group.withdraw", topic_id=topic, invitation_id=request["invitation_id"])
+    await has(eve, topic, "standing", standing, patience_s=40)
+    invitation = await ada.invite(topic)
+    await ada.quit()
+    for stop in (eve.quit, eve.kill):
+        await stop()
+        await eve.start()
+        own = await eve.call("group.members", topic_id=topic)
+        assert (own["standing"], own["awaits_approval"]) == (standing, False)
+        await sleep(20)
+    await eve.call("topic.join", **invitation)
+    await restart(eve)
+    assert await members(eve, topic, "standing") == "waiting"
+    await ada.start()
+    await has(eve, topic, "standing", "active", patience_s=40)
+
+
+@pytest.mark.parametrize("truth", ["waiting", "active"])
+@in_town
+async def test_a_remembered_false_refusal_gives_way(town, monkeypatch, truth):
+    ada, eve, topic, link = await club(town)
+    await apply(eve, link)
+    await has(eve, topic, "request", "held")
+    with monkeypatch.context() as patch:
+        patch.setattr(holding.Holder, "answer", lambda *_: "declined")
+        await has(eve, topic, "standing", "declined", patience_s=40)
+        await eve.quit()
+    if truth == "active":
+        await decide(ada, "approve", topic, eve)
+    await eve.start()
+    await has(eve, topic, "standing", truth)
+    await ada.quit()
+    await eve.quit()
+    await eve.start()
+    assert await members(eve, topic, "standing") == truth
+
+
 @in_town
 async def test_who_is_approved_and_removed_unheard_is_removed_and_then_declined(town):
     ada, eve, topic, link = await club(town)

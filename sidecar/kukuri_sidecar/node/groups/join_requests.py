@@ -80,6 +80,7 @@ class JoinRequests:
         self._applicant: Applicant | None = None
         self._own_keys, self._own_view = self._group.keys, tuple[object, ...]()
         self._log_size = len(self._group.log.entries)
+        self._is_refusal_old = self._group.keys.refusal is not None  # It is from an earlier run.
 
     # --- for the host --------------------------------------------------------------------------------------
 
@@ -147,11 +148,19 @@ class JoinRequests:
         if applicant := self._applicant:
             if self._own_keys is not group.keys:
                 applicant.start_over()
-            for answer in self._exchange.take_answers():
+            if answers := list(self._exchange.take_answers()):
+                if self._is_refusal_old and {"held", "busy"}.issuperset(answers):
+                    group.refusal = None  # It may have been false, and must not last for ever.
+                self._is_refusal_old = False
+            for answer in answers:
                 applicant.heard(answer)
             if size > self._log_size and topic.is_open:
                 applicant.got_records(self._exchange.sessions)
         self._own_keys, self._log_size = group.keys, size
+        # The periodic save of the topics writes this.
+        group.keys.refusal = (
+            group.refusal if applicant and group.refusal in ("declined", "withdrawn") else None
+        )
 
     def follow_others(self) -> None:
         """Save the requests, and tell an admin's host of them. Call it while no record is being saved."""
