@@ -143,6 +143,18 @@ def test_messages_go_and_come_with_each_hiding_and_unhiding(has_profile, tmp_pat
         assert retracted.empty()
 
 
+@pytest.mark.long
+def test_a_loop_over_private_messages_tells_when_to_count_them_again():
+    with club() as (_, ada, _, ben):
+        spammer, retracted, inbox = ben.person, heard(ada, "retracted"), ada.messages(with_person=True)
+        letter = ben.send_private(ada.person, "letter").id
+        for _ in range(2):
+            assert (inbox.get(DEADLINE_S).id, ada.unread(with_person=spammer)) == (letter, 1)
+            ada.remove(spammer, hide_messages=True)
+            assert (retracted.get(timeout=DEADLINE_S).id, ada.unread(with_person=spammer)) == (letter, 0)
+            ada.unhide(spammer)
+
+
 @pytest.mark.parametrize("is_early", [False, True])
 def test_a_waiting_message_stays_hidden_behind_more_retractions_than_a_room_remembers(is_early):
     loops = Loops(NodeState(has_profile=True), lambda *_: True, is_keeper=False)
