@@ -184,10 +184,11 @@ def test_members_have_names_and_commands_are_not_sent() -> None:
         with terminal(*CHAT, "--name", "ben\x1b[2Jji", "--peer", ann.until(TICKET)[1]) as ben:
             ann.until(r"\+ ben \[2Jji")
             ben.until(r"\+ ann")
-            ben.type("/WHO \n/help\n/helpful\n")
+            ben.type("/WHO \n/help\n/whoo\n/etc/hosts\n /helpful\n")
             ben.until(r"here: you, ann \(\w{10}\)")
             ben.until("/who lists who is here")
-            ann.until("/helpful")
+            ben.until("not sent: /whoo is no command.*space")
+            ann.until("(?s)/etc/hosts.*/helpful")
             assert re.findall("/who|/help", ann.seen.partition("+ ben")[2], re.IGNORECASE) == ["/help"]
             ben.type("\x04")
             assert ben.end() == 0

@@ -2,6 +2,7 @@
 
 import json
 import re
+from base64 import b64decode
 
 import pytest
 
@@ -35,6 +36,17 @@ def test_a_greeting_stays_text_and_an_admin_declines(tmp_path):
         ask(ann, "/requests", "nobody asks")
         ask(ann, "/withdraw approval", "is withdrawn")
         ask(ann, "/withdraw approval", "no such invitation")
+
+
+@pytest.mark.long
+def test_a_script_sends_lines_with_a_slash_but_no_misspelt_ruling(tmp_path):
+    as_ann = ("chat", "club", "--group", "--data-dir", str(tmp_path / "ann"))
+    done = run(*as_ann, said="/readonly 0123456789\n/Admins_only on\n")
+    assert (done.returncode, done.stderr.count("is no command")) == (1, 2)
+    assert "no command" not in run(*as_ann, said="/shrug so\n /readonly is text\n").stderr
+    said = run(*as_ann, "--json").stdout.splitlines()
+    payloads = (one["payload_b64"] for one in map(json.loads, said) if "payload_b64" in one)
+    assert [json.loads(b64decode(one))["text"] for one in payloads] == ["/shrug so", " /readonly is text"]
 
 
 def test_json_has_no_control_characters(capsys):

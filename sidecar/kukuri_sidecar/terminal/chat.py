@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 import sys
 import threading
 from base64 import b64decode, b64encode
@@ -188,7 +189,7 @@ class Chat:
         for number, line in enumerate(lines, 1):
             try:
                 text = decode_text(line, f"line {number}")
-                if not self._as_json and self._obey(text.strip().lower()):
+                if not self._as_json and (self._obey(text.strip().lower()) or self._refuse_command(text)):
                     continue
                 if text.strip():
                     payload = json.dumps({"name": name, "text": text}, ensure_ascii=False).encode()
@@ -214,6 +215,19 @@ class Chat:
         else:
             self.history.undo()
         return True
+
+    def _refuse_command(self, line: str) -> bool:
+        """Hold back a line that looks like an unknown command; return False if it is to be sent."""
+        if not (found := re.match(r"/[A-Za-z][\w-]*(?!\S)", line)):
+            return False
+        why = f"{found[0]} is no command here (see /help); to send it as text, put a space before it"
+        if self.editor or (sys.stdin and sys.stdin.isatty()):
+            self.say(f"not sent: {why}", style="yellow")
+            return True
+        # Scripts have always been able to send such lines.
+        if self.group and chat_moderation.is_misspelt(found[0]):
+            raise UnusableInput(why)
+        return False
 
     def _publish(self, host: Host, topic_id: str, payload: bytes) -> None:
         """Send a message. Raises RpcError."""

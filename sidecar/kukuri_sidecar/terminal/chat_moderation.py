@@ -42,6 +42,11 @@ _STATES = {
 _State = tuple[str, str]  # its kind, and the person or ""
 
 
+def is_misspelt(word: str) -> bool:
+    """Return whether a word is one of these commands but for its case and its hyphen."""
+    return word.lower().replace("_", "").replace("-", "") in (one.replace("-", "") for one in _COMMANDS)
+
+
 class ChatModeration:
     """``call`` is for the group, ``label`` names a person, and ``find`` gives the one that a user means."""
 

@@ -12,7 +12,7 @@ NAME_CHARS = 48  # This many fit into a member's state, even with four bytes eac
 NAMELESS_S = 1.0  # A neighbour that has not named itself by then is an older program.
 HELP = (
     "/who lists who is here, /more shows older messages, /undo takes back your last one, /help shows this, "
-    "Ctrl-D ends. Any other line is sent."
+    "Ctrl-D ends. Other lines are sent; put a space before one that looks like a command."
 )
 
 
