@@ -71,7 +71,7 @@ def test_a_member_is_approved_restricted_hidden_and_shown_again(tmp_path):
         with terminal("chat", link, "--data-dir", str(tmp_path / "bob"), "--name", "Bob") as bob:
             device = ann.until(r"([0-9a-f]{64}) asks to join")[1]
             ask(ann, "/people", f"{device} asks to join")
-            person = ask(ann, f"/approve {device[:10]}", r"([0-9a-f]{10})(?: \(Bob\))? has joined")[1]
+            person = ask(ann, f'/approve "{device[:10]}"', r"([0-9a-f]{10})(?: \(Bob\))? has joined")[1]
             bob.until("(?s)you are in.*Ctrl-D ends")
             ask(bob, "buy now\n/requests", "only admins see requests")
             ann.until("Bob.*buy now")
@@ -88,7 +88,7 @@ def test_a_member_is_approved_restricted_hidden_and_shown_again(tmp_path):
             ask(ann, "/hide", "For admins")
 
             ask(ann, "/hide bob", f"the messages of {person} are hidden")
-            ann.type(f"/unhide {person}\n")
+            ann.type(f"/unhide '{person}'\n")
             ann.until("(?s)are shown again.*Bob.*buy now")
             assert "taken back" not in ann.seen
             ask(ann, "/hide bob", "are hidden")

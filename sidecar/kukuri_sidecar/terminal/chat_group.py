@@ -18,6 +18,7 @@ from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
 from kukuri_sidecar.terminal.outbox import DELIVERY_S
 from kukuri_sidecar.terminal.screen import warn
+from kukuri_sidecar.wire.pasted import clean_id
 from kukuri_sidecar.wire.topic_names import tidy_name
 
 LEAST_ID_CHARS = 6  # Ours: a shorter word of hex digits, such as "ada", is more likely a name.
@@ -154,6 +155,8 @@ class ChatGroup:
     def obey(self, line: str) -> bool:
         """Carry out a command; return False if the line is none."""
         command, _, rest = " ".join(line.split()).partition(" ")
+        if re.fullmatch(f"[0-9a-f]{{{LEAST_ID_CHARS},}}", bare := clean_id(rest)):
+            rest = bare
         try:
             if self.moderation.obey(command.lower(), rest.lower()):
                 return True
