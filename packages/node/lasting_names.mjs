@@ -69,9 +69,10 @@ export class LastingNames {
     return this.#people.named;
   }
 
-  /** @param {string} person */
-  async nameOf(person) {
-    if (!/^[0-9a-f]{64}$/.test(person)) throw new TypeError("nameOf takes the id of a person, or outside a group that of a member");
+  /** @param {string} id */
+  async nameOf(id) {
+    const person = /^[\s"'`]*([0-9a-f]{64})[\s"'`]*$/i.exec(id)?.[1].toLowerCase();
+    if (!person) throw new TypeError("nameOf takes the id of a person, or outside a group that of a member");
     const name = nameIn(await this.#room.get(keyOf(person)));
     return this.#room.group.view.hidden?.includes(person) ? null : name; // A spammer's name may be spam too.
   }

@@ -120,13 +120,13 @@ def test_messages_go_and_come_with_each_hiding_and_unhiding(has_profile, tmp_pat
         def hide():
             assert "older_versions_show_hidden" in codes(ada.remove(spammer, hide_messages=True))
             assert retracted.get(timeout=DEADLINE_S).id == spam
-            assert (ada.hidden, ada.name_of(spammer)) == ([spammer], None)
+            assert (ada.hidden, ada.name_of(spammer.upper())) == ([spammer], None)
             assert ada.history(from_=[spammer]).messages == []
             assert [one.id for one in ada.history(with_hidden=True).messages if one.hidden] == [spam]
 
         def unhide():
             ada.unhide(spammer)
-            assert (ada.hidden, ada.name_of(spammer)) == ([], "Buy now")
+            assert (ada.hidden, ada.name_of(f'"{spammer.upper()}" ')) == ([], "Buy now")
             assert filtered.get(DEADLINE_S).id == spam
 
         assert "older_versions_show_hidden" in codes(ada.preview_remove(spammer, hide_messages=True))

@@ -144,12 +144,13 @@ test("lists, counts, names and loops follow hiding, unhiding and hiding again", 
   await assert.rejects(ada.remove(person, { hide: true }), TypeError);
   assert.deepEqual([ada.people.length, ada.hidden], [3, []]);
   await ada.remove(person, { hideMessages: true });
-  assert.deepEqual(ada.hidden, [person]);
+  assert.deepEqual([ada.hidden, await ada.nameOf(person.toUpperCase())], [[person], null]);
   await eventually(seen, [hidden, hidden, 1, 0, 1]);
   assert.deepEqual((await ada.history({ withHidden: true })).messages.map((one) => one.hidden), [true, true, false]);
 
   await ada.unhide(person);
   await eventually(seen, [shown, shown, 3, 1, 1]);
+  assert.equal(await ada.nameOf(`"${person.toUpperCase()}" `), "Spammer");
   await eventually(() => notified, ["spam", "spam"]);
   const first = collect(t, ada.messages(), ({ data }) => data.kind ?? data);
   await ada.send("end");

@@ -56,7 +56,8 @@ class LastingNames:
 
     def name_of(self, person: str) -> Steps[str | None]:
         """Read one person's name."""
-        if not (isinstance(person, str) and re.fullmatch("[0-9a-f]{64}", person)):
+        person = person.strip().strip("\"'`").lower() if isinstance(person, str) else ""
+        if not re.fullmatch("[0-9a-f]{64}", person):
             raise ValueError("name_of takes the id of a person, or outside a group that of a member")
         name = name_in((yield from self._room.shared.read(_key_of(person))))
         return None if person in self._room.group.view.hidden else name
