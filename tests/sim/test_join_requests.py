@@ -10,7 +10,7 @@ import pytest
 from kits import account_kit as accounts
 from kits.account_kit import group, members, restart
 from kits.door_kit import FIXED_PORT, add_keeper, apply, connected, decide, door, has, lists, start
-from kukuri_sidecar.errors import InvalidConfig, JoinDeclined, Removed, UnknownMember
+from kukuri_sidecar.errors import InvalidConfig, InvalidParams, JoinDeclined, Removed, UnknownMember
 from kukuri_sidecar.events import GroupChangedEvent, GroupJoinRequestEvent, PeerStateEvent
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.groups import request_file
@@ -107,7 +107,9 @@ async def test_an_applicant_asks_at_once_after(town, cause):
 async def test_admin_and_applicant_never_meet_and_a_keeper_is_killed_between_them(town):
     ada, eve, topic, _ = await club(town, ben := await start(town))
     keeper, line = await add_keeper(town, ada, topic)
-    link = await door(ada, topic)
+    made = await ada.call("topic.invite", topic_id=topic, approval=True)
+    link = made["invitation"]
+    assert "check that the group's keeper" in made["note"]
     assert [one.endpoint_id.hex() for one in decode_invitation(link).hints] == [ada.id, keeper.id]
     await ada.quit()
     await ben.quit()
@@ -244,8 +246,10 @@ async def test_a_decline_stands_until_a_personal_invitation(town):
     await eve.call("topic.leave", topic_id=topic)
     await apply(eve, link)
     await has(eve, topic, "standing", "declined")
-    with pytest.raises(UnknownMember):
+    with pytest.raises(UnknownMember, match="personal invitation"):
         await decide(ada, "approve", topic, eve)
+    with pytest.raises(InvalidParams, match=r"all of it from the result of `group\.members`"):
+        await ada.call("group.approve", topic_id=topic, endpoint_id=eve.id[:10])
     await eve.call("topic.join", **await ada.invite(topic))
     await has(eve, topic, "standing", "active")
     assert await town.talk([(topic, [ada, eve])]) < 2
@@ -311,7 +315,8 @@ async def test_who_is_approved_and_removed_unheard_is_removed_and_then_declined(
         await eve.call("group.wait", topic_id=topic)
     assert "declined" not in [one.standing for one in of_kind(eve, GroupChangedEvent)]
     await apply(eve, link)
-    await has(eve, topic, "standing", "declined")
+    with pytest.raises(JoinDeclined, match="or removed"):
+        await eve.call("group.wait", topic_id=topic)
 
 
 @in_town

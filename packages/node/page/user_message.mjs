@@ -15,7 +15,7 @@ const BY_KIND = {
   invitation_expired: "This invitation has expired. Ask for a new one.",
   invitation_used: "This invitation has been used. Ask for a new one.",
   invitation_withdrawn: "This invitation was withdrawn. Ask for a new one.",
-  join_declined: "An admin has declined your request to join.",
+  join_declined: "An admin has declined your request to join, or had removed you.",
   keychain_error: "The keychain cannot be read. Unlock it, and try again.",
   limit_reached: "The app has reached a limit. Try again later.",
   member_absent: "This member cannot be reached just now.",

@@ -49,7 +49,7 @@ export const en = {
       used: ["This invitation was already used.", "Ask for a new one, and paste it into “Join a topic”."],
       expired: ["This invitation has expired.", "Ask for a new one, and paste it into “Join a topic”."],
       withdrawn: ["This invitation was withdrawn.", "Ask for a new one, and paste it into “Join a topic”."],
-      declined: ["An admin has declined your request.", "Only a personal invitation lets you in."],
+      declined: ["An admin has declined your request, or had removed you.", "Only a personal invitation lets you in."],
       full: ["This group is full.", "Ask an admin to make room, and for a new invitation."],
       in_doubt: ["An admin must confirm this device.", "It keeps all it has, but gets nothing new and cannot write until then."],
       removed: ["You were removed from this group.", "This computer keeps what it has received. It gets nothing new, and cannot write."],

@@ -30,6 +30,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 RETRY_S = 5.0  # A failing disk is tried again at this interval.
 NO_REQUEST = "this device has no open request: see join_requests of group.members"
+DECLINED = "an admin has declined or removed this device: send it a personal invitation, from topic.invite"
 
 
 class Member(Protocol):
@@ -116,7 +117,7 @@ class JoinRequests:
             if self._topic.is_open:
                 self._topic.part(Joining).call(EndpointId(device))
         elif device not in self._group.roster.active:
-            raise UnknownMember(NO_REQUEST)
+            raise UnknownMember(DECLINED if self._group.rulings.is_declined(device) else NO_REQUEST)
 
     def greet(self, greeting: str) -> None:
         """Replace the greeting of this device's own request, if it has one. ``Topic.save`` must follow."""

@@ -76,6 +76,12 @@ def _topic_id(text: str) -> TopicId:
     return TopicId.from_hex(text)
 
 
+_ID_SOURCES = {
+    **dict.fromkeys(("endpoint_id", "endpoint_ids", "person", "for_person"), "`group.members`"),
+    "invitation_id": "`group.invitations`",
+}
+
+
 def read_topic_id(text: str, path: str) -> TopicId:
     """Parse a hex topic id. Raises InvalidParams, which names ``path`` as the invalid param."""
     try:
@@ -87,8 +93,8 @@ def read_topic_id(text: str, path: str) -> TopicId:
     try:
         return _topic_id(clean_id(text))
     except DecodeError:
-        reason = "64 hex digits expected: copy all of it from the result of `topic.join`"
-        raise invalid(path, f"{reason}, which takes a name as `topic`") from None
+        source = _ID_SOURCES.get(path, "`topic.join`, which takes a name as `topic`")
+        raise invalid(path, f"64 hex digits expected: copy all of it from the result of {source}") from None
 
 
 def read_path(text: str, field: str = "path") -> Path:

@@ -76,7 +76,9 @@ NOBODY = Note(
 AWAITS_APPROVAL = Note(
     "awaits_approval", "an admin must approve this device's request: the account's other devices then follow"
 )
-DECLINED = Note("join_declined", "an admin has declined this device's request: ask for a personal invitation")
+DECLINED = Note(
+    "join_declined", "an admin has declined or removed this device: ask for a personal invitation"
+)
 UNREACHED = Note(
     "removal_unreached",
     "a removed device may still be in this group: unlock the account and enter the group to remove it",
