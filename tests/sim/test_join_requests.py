@@ -10,7 +10,7 @@ import pytest
 from kits import account_kit as accounts
 from kits.account_kit import group, members, restart
 from kits.door_kit import FIXED_PORT, add_keeper, apply, connected, decide, door, has, lists, start
-from kukuri_sidecar.errors import InvalidConfig, JoinDeclined, Removed, UnknownMember
+from kukuri_sidecar.errors import InvalidConfig, InvalidParams, JoinDeclined, Removed, UnknownMember
 from kukuri_sidecar.events import GroupChangedEvent, GroupJoinRequestEvent, PeerStateEvent
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.groups import request_file
@@ -107,7 +107,9 @@ async def test_an_applicant_asks_at_once_after(town, cause):
 async def test_admin_and_applicant_never_meet_and_a_keeper_is_killed_between_them(town):
     ada, eve, topic, _ = await club(town, ben := await start(town))
     keeper, line = await add_keeper(town, ada, topic)
-    link = await door(ada, topic)
+    made = await ada.call("topic.invite", topic_id=topic, approval=True)
+    link = made["invitation"]
+    assert "check that the group's keeper" in made["note"]
     assert [one.endpoint_id.hex() for one in decode_invitation(link).hints] == [ada.id, keeper.id]
     await ada.quit()
     await ben.quit()
@@ -244,11 +246,60 @@ async def test_a_decline_stands_until_a_personal_invitation(town):
     await eve.call("topic.leave", topic_id=topic)
     await apply(eve, link)
     await has(eve, topic, "standing", "declined")
-    with pytest.raises(UnknownMember):
+    with pytest.raises(UnknownMember, match="personal invitation"):
         await decide(ada, "approve", topic, eve)
+    with pytest.raises(InvalidParams, match=r"all of it from the result of `group\.members`"):
+        await ada.call("group.approve", topic_id=topic, endpoint_id=eve.id[:10])
     await eve.call("topic.join", **await ada.invite(topic))
     await has(eve, topic, "standing", "active")
     assert await town.talk([(topic, [ada, eve])]) < 2
+
+
+@pytest.mark.parametrize("standing", ["declined", "withdrawn"])
+@in_town
+async def test_an_applicant_remembers_its_refusal_until_it_has_another_invitation(town, standing):
+    ada, eve, topic, link = await club(town)
+    await apply(eve, link)
+    await lists(ada, topic, {eve: ""})
+    if standing == "declined":
+        await decide(ada, "decline", topic, eve)
+    else:
+        (request,) = await members(ada, topic, "join_requests")
+        await ada.call("group.withdraw", topic_id=topic, invitation_id=request["invitation_id"])
+    await has(eve, topic, "standing", standing, patience_s=40)
+    invitation = await ada.invite(topic)
+    await ada.quit()
+    for stop in (eve.quit, eve.kill):
+        await stop()
+        await eve.start()
+        own = await eve.call("group.members", topic_id=topic)
+        assert (own["standing"], own["awaits_approval"]) == (standing, False)
+        await sleep(20)
+    await eve.call("topic.join", **invitation)
+    await restart(eve)
+    assert await members(eve, topic, "standing") == "waiting"
+    await ada.start()
+    await has(eve, topic, "standing", "active", patience_s=40)
+
+
+@pytest.mark.parametrize("truth", ["waiting", "active"])
+@in_town
+async def test_a_remembered_false_refusal_gives_way(town, monkeypatch, truth):
+    ada, eve, topic, link = await club(town)
+    await apply(eve, link)
+    await has(eve, topic, "request", "held")
+    with monkeypatch.context() as patch:
+        patch.setattr(holding.Holder, "answer", lambda *_: "declined")
+        await has(eve, topic, "standing", "declined", patience_s=40)
+        await eve.quit()
+    if truth == "active":
+        await decide(ada, "approve", topic, eve)
+    await eve.start()
+    await has(eve, topic, "standing", truth)
+    await ada.quit()
+    await eve.quit()
+    await eve.start()
+    assert await members(eve, topic, "standing") == truth
 
 
 @in_town
@@ -264,7 +315,8 @@ async def test_who_is_approved_and_removed_unheard_is_removed_and_then_declined(
         await eve.call("group.wait", topic_id=topic)
     assert "declined" not in [one.standing for one in of_kind(eve, GroupChangedEvent)]
     await apply(eve, link)
-    await has(eve, topic, "standing", "declined")
+    with pytest.raises(JoinDeclined, match="or removed"):
+        await eve.call("group.wait", topic_id=topic)
 
 
 @in_town
@@ -420,6 +472,75 @@ async def test_an_account_applies_with_one_device_and_the_others_follow(town):
     await has(phone, other, "standing", "declined", patience_s=120)
     assert "declined" in (await notes())["other"]
     await lists(ada, other, {})
+
+
+async def two_applicants_of_one_account(town):
+    ada, phone, laptop = [await accounts.start(town) for _ in range(3)]
+    recovery = (await phone.call("account.create"))["recovery"]
+    await accounts.link(phone, laptop)
+    topic = await group(ada, "club")
+    link = await door(ada, topic)
+    for one in (phone, laptop):
+        await apply(one, link)
+    await lists(ada, topic, {phone: "", laptop: ""}, patience_s=20)
+    return ada, phone, laptop, topic, recovery
+
+
+@pytest.mark.parametrize("second", ["waiting", "declined", "away"])
+@in_town
+async def test_an_accounts_second_applicant_follows_the_first(town, second):
+    ada, phone, laptop, topic, recovery = await two_applicants_of_one_account(town)
+    if second == "declined":
+        await decide(ada, "decline", topic, laptop)
+        await has(laptop, topic, "standing", "declined", patience_s=40)
+    elif second == "away":
+        await laptop.quit()
+    await decide(ada, "approve", topic, phone)
+    if second == "away":
+        await sleep(10)
+        await laptop.start()
+    await has(laptop, topic, "standing", "active", patience_s=15)
+    await accounts.sees(ada, topic, [ada], [phone, laptop])
+    await lists(ada, topic, {})
+    await sleep(5)
+    assert not await members(laptop, topic, "has_person_key")
+    await phone.call("account.unlock", recovery=recovery)
+    assert (await phone.call("account.remove", endpoint_id=laptop.id))["exposed"] == []
+
+
+@in_town
+async def test_a_second_applicant_that_was_approved_before_it_could_follow_keeps_its_key(town):
+    ada, phone, laptop, topic, _ = await two_applicants_of_one_account(town)
+    await laptop.quit()
+    await decide(ada, "approve", topic, phone)
+    await sleep(10)
+    await phone.call("topic.leave", topic_id=topic, forget=False)
+    await decide(ada, "approve", topic, laptop)
+    await ada.quit()
+    await laptop.start()
+    await accounts.until(lambda: members(laptop, topic, "awaits_approval"), False, 20)
+    await ada.start()
+    await has(laptop, topic, "standing", "active", patience_s=60)
+    await sleep(10)
+    assert await members(laptop, topic, "has_person_key")
+    assert "different persons" in (await accounts.get(laptop, "rooms"))[0]["note"]
+
+
+@in_town
+async def test_a_refused_link_of_the_account_does_not_replace_a_new_request(town):
+    ada, phone, laptop, topic, _ = await two_applicants_of_one_account(town)
+    await laptop.quit()
+    await decide(ada, "approve", topic, phone)
+    await sleep(10)
+    await phone.call("topic.leave", topic_id=topic, forget=False)
+    await decide(ada, "remove", topic, phone)
+    await laptop.start()
+    await has(laptop, topic, "standing", "withdrawn", patience_s=30)
+    await sleep(5)
+    await apply(laptop, await door(ada, topic), greeting="again")
+    await sleep(60)
+    await lists(ada, topic, {laptop: "again"})
+    assert await members(laptop, topic, "request") == "held"
 
 
 def test_five_applicants_delay_no_guest():

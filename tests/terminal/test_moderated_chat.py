@@ -2,6 +2,7 @@
 
 import json
 import re
+from base64 import b64decode
 
 import pytest
 
@@ -37,6 +38,17 @@ def test_a_greeting_stays_text_and_an_admin_declines(tmp_path):
         ask(ann, "/withdraw approval", "no such invitation")
 
 
+@pytest.mark.long
+def test_a_script_sends_lines_with_a_slash_but_no_misspelt_ruling(tmp_path):
+    as_ann = ("chat", "club", "--group", "--data-dir", str(tmp_path / "ann"))
+    done = run(*as_ann, said="/readonly 0123456789\n/Admins_only on\n")
+    assert (done.returncode, done.stderr.count("is no command")) == (1, 2)
+    assert "no command" not in run(*as_ann, said="/shrug so\n /readonly is text\n").stderr
+    said = run(*as_ann, "--json").stdout.splitlines()
+    payloads = (one["payload_b64"] for one in map(json.loads, said) if "payload_b64" in one)
+    assert [json.loads(b64decode(one))["text"] for one in payloads] == ["/shrug so", " /readonly is text"]
+
+
 def test_json_has_no_control_characters(capsys):
     print_json({"greeting": GREETING})
     line = capsys.readouterr().out
@@ -59,7 +71,7 @@ def test_a_member_is_approved_restricted_hidden_and_shown_again(tmp_path):
         with terminal("chat", link, "--data-dir", str(tmp_path / "bob"), "--name", "Bob") as bob:
             device = ann.until(r"([0-9a-f]{64}) asks to join")[1]
             ask(ann, "/people", f"{device} asks to join")
-            person = ask(ann, f"/approve {device[:10]}", r"([0-9a-f]{10})(?: \(Bob\))? has joined")[1]
+            person = ask(ann, f'/approve "{device[:10]}"', r"([0-9a-f]{10})(?: \(Bob\))? has joined")[1]
             bob.until("(?s)you are in.*Ctrl-D ends")
             ask(bob, "buy now\n/requests", "only admins see requests")
             ann.until("Bob.*buy now")
@@ -76,7 +88,7 @@ def test_a_member_is_approved_restricted_hidden_and_shown_again(tmp_path):
             ask(ann, "/hide", "For admins")
 
             ask(ann, "/hide bob", f"the messages of {person} are hidden")
-            ann.type(f"/unhide {person}\n")
+            ann.type(f"/unhide '{person}'\n")
             ann.until("(?s)are shown again.*Bob.*buy now")
             assert "taken back" not in ann.seen
             ask(ann, "/hide bob", "are hidden")
