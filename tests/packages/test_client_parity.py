@@ -16,7 +16,7 @@ NODE = Path(__file__).parents[2] / "packages/node"
 ONLY_IN_JAVASCRIPT = {"blob", "url", "wait_until"}
 HOOKS = {"stopped", "restarted"}  # The platform calls these, and no app.
 ONLY_IN_HOSTS = {"provide"}
-OPEN_ONLY_IN_JAVASCRIPT = {"binary", "args", "on_protocol_error"}  # Python has `command`, and its log.
+OPEN_ONLY_IN_JAVASCRIPT = {"binary", "on_protocol_error"}  # Python has `command`, and its log.
 OPEN_IN_PYTHON = {"on_log": "log", "first_pause_ms": "first_pause_s"}
 LIST = """
 import { Account } from "./account.mjs";

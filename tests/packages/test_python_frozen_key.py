@@ -1,4 +1,4 @@
-"""Which program gets the storage key of a frozen application."""
+"""Which program gets the storage key of a frozen application, and with which arguments."""
 
 import os
 import shlex
@@ -7,8 +7,9 @@ import sys
 from pathlib import Path
 from threading import Event
 
+import anyio
 import pytest
-from kukuri_client import Kukuri, Sidecar, aio
+from kukuri_client import Kukuri, Sidecar, SidecarExit, aio
 
 from peers.sidecar import LOOPBACK, command
 
@@ -22,7 +23,7 @@ def program(root: Path, name: str) -> Path:
     """Write a script that notes its start and becomes the sidecar."""
     path = root / name
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(f"#!/bin/sh\necho {name} >> '{root}/starts'\nexec {shlex.join(command())}\n")
+    path.write_text(f"#!/bin/sh\necho {name} >> '{root}/starts'\nexec {shlex.join(command())} \"$@\"\n")
     path.chmod(0o755)
     return path
 
@@ -51,24 +52,63 @@ def root(tmp_path, monkeypatch):
     return tmp_path
 
 
-def test_the_bundled_program_gets_the_key_at_the_start_after_a_crash_and_to_restore(root, caplog):
+@pytest.fixture
+def args(tmp_path):
+    path = tmp_path / "our defaults.json"
+    path.write_text('{"max_peers": 7}')
+    return ["--config", path]
+
+
+def test_the_bundled_program_gets_the_key_at_the_start_after_a_crash_and_to_restore(root, args, caplog):
     down = Event()
-    options = {"config": LOOPBACK, "storage_key": KEY, "first_pause_s": 0.01}
+    options = {"config": LOOPBACK, "storage_key": KEY, "first_pause_s": 0.01, "args": args}
     with Kukuri.open("garden", data_dir=root / "own", on_down=lambda *_: down.set(), **options) as node:
         os.kill(node.sidecar.pid, signal.SIGTERM)
         assert down.wait(60)
+        assert node.call("config.get")["config"]["max_peers"] == 7
         node.backup(root / "backup", password="thorn")
-    Kukuri.restore(root / "backup", data_dir=root / "restored", password="thorn", storage_key=KEY)
+    Kukuri.restore(root / "backup", data_dir=root / "restored", password="thorn", storage_key=KEY, args=args)
     assert starts(root) == [BUNDLED] * 3
     assert caplog.text.count("KUKURI_SIDECAR_BIN is ignored") == 2
 
 
 @pytest.mark.anyio
-async def test_so_it_does_with_the_async_client(root):
-    async with aio.Kukuri.open("garden", data_dir=root / "own", config=LOOPBACK, storage_key=KEY) as node:
+async def test_so_it_does_with_the_async_client(root, args):
+    down = anyio.Event()
+    options = {"config": LOOPBACK, "storage_key": KEY, "first_pause_s": 0.01, "args": args}
+    async with aio.Kukuri.open(
+        "garden", data_dir=root / "own", on_down=lambda *_: down.set(), **options
+    ) as node:
+        os.kill(node.sidecar.pid, signal.SIGTERM)
+        await down.wait()
+        assert (await node.call("config.get"))["config"]["max_peers"] == 7
         await node.backup(root / "backup", password="thorn")
     await aio.Kukuri.restore(root / "backup", data_dir=root / "restored", password="thorn", storage_key=KEY)
-    assert starts(root) == [BUNDLED] * 2
+    assert starts(root) == [BUNDLED] * 3
+
+
+@pytest.mark.anyio
+async def test_args_follow_a_given_command_also_to_restore(tmp_path):
+    options = {"data_dir": tmp_path / "restored", "command": command(), "args": ["--no-such-flag"]}
+    lines = []
+    with pytest.raises(SidecarExit):
+        Kukuri.restore(tmp_path / "backup", log=lines.append, **options)
+    assert "--no-such-flag" in "".join(lines)
+    lines.clear()
+    with pytest.raises(SidecarExit):
+        await aio.Kukuri.restore(tmp_path / "backup", log=lines.append, **options)
+    assert "--no-such-flag" in "".join(lines)
+
+
+@pytest.mark.anyio
+async def test_args_in_one_string_are_refused_before_anything_starts(root):
+    options = {"data_dir": root / "own", "config": LOOPBACK, "args": "--config defaults.json"}
+    with pytest.raises(TypeError, match="args takes a list"):
+        Kukuri.open("garden", **options)
+    with pytest.raises(TypeError, match="args takes a list"):
+        async with aio.Kukuri.open("garden", **options):
+            pass
+    assert not (root / "starts").exists()
 
 
 @pytest.mark.long
@@ -92,11 +132,13 @@ def test_only_py2app_may_name_the_resources_in_a_variable(root, monkeypatch):
 
 
 @pytest.mark.anyio
-async def test_the_low_level_clients_send_no_key_to_a_program_that_the_variable_has_chosen(root, monkeypatch):
+async def test_the_low_level_clients_send_no_key_to_a_program_that_the_variable_has_chosen(
+    root, args, monkeypatch
+):
     params = {"api_version": 1, "data_dir": str(root / "own"), "config": LOOPBACK, "storage_key_hex": KEY}
-    with Sidecar() as sidecar, pytest.raises(PermissionError, match="unset KUKURI_SIDECAR_BIN"):
+    with Sidecar(args=args) as sidecar, pytest.raises(PermissionError, match="unset KUKURI_SIDECAR_BIN"):
         sidecar.call("initialize", **params)
-    async with aio.Sidecar() as sidecar:
+    async with aio.Sidecar(args=args) as sidecar:
         with pytest.raises(PermissionError, match="unset KUKURI_SIDECAR_BIN"):
             await sidecar.call("initialize", **params)
     assert not (root / "own").exists()

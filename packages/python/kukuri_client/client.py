@@ -13,7 +13,7 @@ from kukuri_client import launch
 from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.feed import Feed
 from kukuri_client.keep import KeptSidecar
-from kukuri_client.launch import GRACE_S, Command
+from kukuri_client.launch import GRACE_S, Args, Command
 from kukuri_client.logs import Log, forward
 from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
@@ -31,14 +31,19 @@ class Sidecar:
     """One running sidecar process; it ends with this object's ``with`` block, or with this program."""
 
     def __init__(
-        self, command: Command | None = None, *, env: dict[str, str] | None = None, log: Log | None = None
+        self,
+        command: Command | None = None,
+        *,
+        args: Args = (),
+        env: dict[str, str] | None = None,
+        log: Log | None = None,
     ) -> None:
-        """Start ``command``, or the program that ``find_sidecar`` finds.
+        """Start ``command``, or the program that ``find_sidecar`` finds, with the further arguments ``args``.
 
         ``log`` is a logger, or a function that takes each log line. By default the log goes to our stderr.
         The function must not raise, and in the async client it must not block either.
         """
-        line = launch.arguments(command)
+        line = launch.arguments(command, args)
         self._found = None if command else line[0]
         self._process: subprocess.Popen[bytes] = subprocess.Popen(line, **launch.options(env, log))
         self._outbox: SimpleQueue[bytes | None] = SimpleQueue()  # None closes the sidecar's stdin
@@ -54,6 +59,7 @@ class Sidecar:
         prepare: Callable[[Sidecar], object],
         command: Command | None = None,
         *,
+        args: Args = (),
         env: dict[str, str] | None = None,
         log: Log | None = None,
         on_down: OnDown = lambda reason, pause_s: None,
@@ -66,7 +72,7 @@ class Sidecar:
         The pause doubles, up to 30 s. What ``config.set`` and ``node.set_offline`` have changed is merged
         into each later ``initialize``.
         """
-        return KeptSidecar(lambda: cls(command, env=env, log=log), prepare, on_down, first_pause_s)
+        return KeptSidecar(lambda: cls(command, args=args, env=env, log=log), prepare, on_down, first_pause_s)
 
     @property
     def pid(self) -> int:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from kukuri_client.account import Account
 from kukuri_client.client import Sidecar
-from kukuri_client.launch import Command, command_for
+from kukuri_client.launch import Args, Command, command_for
 from kukuri_client.logs import Log
 from kukuri_client.notifications import Notifications
 from kukuri_client.provide import Provider
@@ -49,6 +49,7 @@ class Kukuri:
         log: Log,
         on_down: OnDown | None = None,
         first_pause_s: float = FIRST_PAUSE_S,
+        args: Args = (),
     ) -> None:
         self._state = NodeState(has_profile=not params.get("ephemeral"))
         self._changed = threading.Condition()
@@ -69,7 +70,7 @@ class Kukuri:
                 threading.Thread(target=self._run, args=(steps,), name="kukuri-down", daemon=True).start()
 
         self.sidecar = Sidecar.keep(
-            prepare, command, env=env, log=log, on_down=stopped, first_pause_s=first_pause_s
+            prepare, command, args=args, env=env, log=log, on_down=stopped, first_pause_s=first_pause_s
         )
         """The ``KeptSidecar`` below the rooms."""
         self.sidecar.start()
@@ -92,6 +93,7 @@ class Kukuri:
         storage_key: str = NOT_SEALED,
         config: Mapping[str, Any] | None = None,
         command: Command | None = None,
+        args: Args = (),
         env: dict[str, str] | None = None,
         log: Log = LOG,
         on_down: OnDown | None = None,
@@ -107,7 +109,7 @@ class Kukuri:
         keychain. An empty value, even None, is an error.
         """
         params = initialize_params(app, network, data_dir, ephemeral, config) | sealing(storage_key)
-        return cls(params, command_for(params, command), env, log, on_down, first_pause_s)
+        return cls(params, command_for(params, command), env, log, on_down, first_pause_s, args)
 
     @property
     def id(self) -> str:
@@ -191,6 +193,7 @@ class Kukuri:
         new_device: bool = False,
         storage_key: str = NOT_SEALED,
         command: Command | None = None,
+        args: Args = (),
         env: dict[str, str] | None = None,
         log: Log = LOG,
     ) -> schema.ProfileRestoreResult:
@@ -202,7 +205,7 @@ class Kukuri:
         more: dict[str, Any] = {"new_device": True} if new_device else {}  # Older sidecars refuse the name.
         more.update(sealing(storage_key))
         folder = full_path(data_dir) if data_dir else None
-        with Sidecar(command_for(more, command), env=env, log=log) as sidecar:
+        with Sidecar(command_for(more, command), args=args, env=env, log=log) as sidecar:
             told = sidecar.call(
                 "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder, **more
             )

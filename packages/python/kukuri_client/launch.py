@@ -19,14 +19,17 @@ if TYPE_CHECKING:
 GRACE_S = 2.0  # how long each step of `close` waits
 
 Command = Union[Sequence[str], "os.PathLike[str]"]
+Args = Sequence[Union[str, "os.PathLike[str]"]]
 
 
-def arguments(command: Command | None) -> list[str]:
-    """Return the argument list for a path, a whole command, or by default the program that is found."""
+def arguments(command: Command | None, args: Args = ()) -> list[str]:
+    """Return ``args`` after a path, a whole command, or by default the program that is found."""
+    if isinstance(args, (str, bytes, os.PathLike)):
+        raise TypeError('args takes a list with one item for each argument, such as ["--config", path]')
     command = command or find_sidecar()
     line = [os.fspath(command)] if isinstance(command, (str, os.PathLike)) else list(command)
     require_executable(line[0])
-    return line
+    return [*line, *map(os.fspath, args)]
 
 
 def command_for(params: Mapping[str, object], command: Command | None) -> Command | None:

@@ -18,7 +18,7 @@ from kukuri_client.aio.subscription import AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.feed import Feed
-from kukuri_client.launch import GRACE_S, Command
+from kukuri_client.launch import GRACE_S, Args, Command
 from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
@@ -36,10 +36,11 @@ class AsyncSidecar:
         self,
         command: Command | None = None,
         *,
+        args: Args = (),
         env: dict[str, str] | None = None,
         log: logs.Log | None = None,
     ) -> None:
-        self._command, self._env, self._log = command, env, log
+        self._command, self._args, self._env, self._log = command, args, env, log
         self._found: str | None = None
         self._started: Process | None = None
         self._outbox: deque[bytes | None] = deque()  # None closes the sidecar's stdin
@@ -53,13 +54,16 @@ class AsyncSidecar:
         prepare: Callable[[AsyncSidecar], Awaitable[object]],
         command: Command | None = None,
         *,
+        args: Args = (),
         env: dict[str, str] | None = None,
         log: logs.Log | None = None,
         on_down: OnDown = lambda reason, pause_s: None,
         first_pause_s: float = FIRST_PAUSE_S,
     ) -> AsyncKeptSidecar:
         """As ``kukuri_client.Sidecar.keep``. ``prepare`` is async, and ``on_down`` may be."""
-        return AsyncKeptSidecar(lambda: cls(command, env=env, log=log), prepare, on_down, first_pause_s)
+        return AsyncKeptSidecar(
+            lambda: cls(command, args=args, env=env, log=log), prepare, on_down, first_pause_s
+        )
 
     async def __aenter__(self) -> AsyncSidecar:
         async with AsyncExitStack() as stack:
@@ -144,7 +148,7 @@ class AsyncSidecar:
         await checkpoint_if_cancelled()
         with anyio.CancelScope(shield=True):
             options = launch.options(self._env, self._log)
-            line = launch.arguments(self._command)
+            line = launch.arguments(self._command, self._args)
             self._found = None if self._command else line[0]
             self._started = await anyio.open_process(line, **options)
         for serve in (self._read, self._write, self._read_log):

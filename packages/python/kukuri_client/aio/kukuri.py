@@ -17,7 +17,7 @@ from kukuri_client.aio.provide import AsyncProvider
 from kukuri_client.aio.room import AsyncMessages, AsyncRoom
 from kukuri_client.aio.subscription import AsyncNodeSubscription, AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
-from kukuri_client.launch import Command, command_for
+from kukuri_client.launch import Args, Command, command_for
 from kukuri_client.logs import Log
 from kukuri_client.providers import Handler, OnError, Registration
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
@@ -73,6 +73,7 @@ class AsyncKukuri:
         storage_key: str = NOT_SEALED,
         config: Mapping[str, Any] | None = None,
         command: Command | None = None,
+        args: Args = (),
         env: dict[str, str] | None = None,
         log: Log = LOG,
         on_down: OnDown | None = None,
@@ -95,7 +96,7 @@ class AsyncKukuri:
                 node.sidecar._tasks.start_soon(node._run, tell_down(on_down, reason, pause_s))
 
         node.sidecar = AsyncSidecar.keep(
-            prepare, command, env=env, log=log, on_down=stopped, first_pause_s=first_pause_s
+            prepare, command, args=args, env=env, log=log, on_down=stopped, first_pause_s=first_pause_s
         )
         async with node.sidecar, background() as tasks:
             node._tasks = tasks
@@ -182,6 +183,7 @@ class AsyncKukuri:
         new_device: bool = False,
         storage_key: str = NOT_SEALED,
         command: Command | None = None,
+        args: Args = (),
         env: dict[str, str] | None = None,
         log: Log = LOG,
     ) -> ProfileRestoreResult:
@@ -193,7 +195,7 @@ class AsyncKukuri:
         more: dict[str, Any] = {"new_device": True} if new_device else {}  # Older sidecars refuse the name.
         more.update(sealing(storage_key))
         folder = full_path(data_dir) if data_dir else None
-        async with AsyncSidecar(command_for(more, command), env=env, log=log) as sidecar:
+        async with AsyncSidecar(command_for(more, command), args=args, env=env, log=log) as sidecar:
             told = await sidecar.call(
                 "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder, **more
             )
