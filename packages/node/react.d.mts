@@ -56,11 +56,19 @@ export declare function useMarkRead(room: MaybeRoom, messages: readonly RoomMess
 /** `run` does what the user has asked for, and says whether that worked. If not, it logs the error, and `problem` is its `userMessage` until the next run. */
 export declare function useAction(): { run: (action: () => unknown) => Promise<boolean>; problem: string };
 /** A function is called at each click. If it fails, the reason is shown and nothing is done. */
-export type Question = string | (() => string | Promise<string>);
-/** A `<button>` that shows why its action has failed. With `ask`, it first puts that question in a `<dialog>`. */
-export declare function Button(props: { action: () => unknown; ask?: Question } & Omit<ComponentProps<"button">, "onClick">): ReactElement;
+export type Question = string | ReactElement | (() => string | ReactElement | Promise<string | ReactElement>);
+/** What `Button` and `Form` ask before they act. */
+export interface Asking {
+  /** The question, which is put in a `<dialog>`. */
+  ask?: Question;
+  /** The words on the dialog's buttons, by default "Yes" and "Cancel". */
+  answers?: { yes?: string; cancel?: string };
+}
+/** A `<button>` that shows why its action has failed. While the action runs, it ignores clicks, has `aria-disabled`, and keeps the focus. */
+export declare function Button(props: { action: () => unknown } & Asking & Omit<ComponentProps<"button">, "onClick">): ReactElement;
 /**
- * A text field and a button. If saving fails, the text stays and the reason is shown. `ask` is as in `Button`.
+ * A text field and a button. It takes the next text while it saves. If saving fails, the text stays and the reason is shown.
  * With `multiline`, Shift+Enter begins a new line. `draftKey` keeps unsaved text under that key of `sessionStorage`.
+ * `autoFocus` is for the field, and `className` for the `<form>`.
  */
-export declare function Form(props: { label: string; button: string; initial?: string; multiline?: boolean; draftKey?: string; ask?: Question; onSave: (text: string) => unknown }): ReactElement;
+export declare function Form(props: { label: string; button: string; initial?: string; multiline?: boolean; draftKey?: string; autoFocus?: boolean; className?: string; onSave: (text: string) => unknown } & Asking): ReactElement;

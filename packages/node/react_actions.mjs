@@ -1,5 +1,5 @@
 /** A hook, a button and a form for actions that can fail. They have no styles. Types are in react.d.mts. */
-import { createElement as h, Fragment, useCallback, useEffect, useState } from "react";
+import { createElement as h, Fragment, isValidElement, useCallback, useEffect, useId, useRef, useState } from "react";
 
 import { userMessage } from "./page/user_message.mjs";
 
@@ -27,9 +27,14 @@ const showModal = (dialog) => dialog?.showModal();
 /** @param {string} problem */
 const alertOf = (problem) => problem && h("p", { role: "alert" }, problem);
 
-/** Not every webview has `confirm`. @param {Api.Question | undefined} ask @param {(action: () => unknown) => unknown} run */
-function useQuestion(ask, run) {
-  const [waiting, setWaiting] = useState(/** @type {{ onYes: () => unknown, question?: string } | null} */ (null));
+/**
+ * Not every webview has `confirm`.
+ * @param {Api.Asking} props
+ * @param {(action: () => unknown) => unknown} run
+ */
+function useQuestion({ ask, answers }, run) {
+  const [waiting, setWaiting] = useState(/** @type {{ onYes: () => unknown, question?: string | import("react").ReactElement } | null} */ (null));
+  const id = useId();
   /** @param {() => unknown} onYes */
   function afterAsking(onYes) {
     if (typeof ask === "function") run(async () => setWaiting({ onYes, question: await ask() }));
@@ -37,7 +42,7 @@ function useQuestion(ask, run) {
     else onYes();
   }
   if (!waiting) return { afterAsking, dialog: null };
-  const question = typeof ask === "string" ? ask : waiting.question;
+  const question = ask && typeof ask !== "function" ? ask : waiting.question;
   /** @param {string} text @param {() => unknown} [then] */
   const answer = (text, then) => {
     const onClick = (/** @type {import("react").MouseEvent} */ event) => {
@@ -47,15 +52,27 @@ function useQuestion(ask, run) {
     };
     return h("button", { type: "button", onClick }, text);
   };
-  const props = { ref: showModal, "aria-label": question, onCancel: () => setWaiting(null) };
-  return { afterAsking, dialog: h("dialog", props, h("p", null, question), answer("Cancel"), answer("Yes", waiting.onYes)) };
+  // An element may be a list, which a `<p>` cannot hold.
+  const [body, name] = isValidElement(question) ? [h("div", { id }, question), { "aria-labelledby": id }] : [h("p", null, question), { "aria-label": question }];
+  const props = { ref: showModal, ...name, onCancel: () => setWaiting(null) };
+  return { afterAsking, dialog: h("dialog", props, body, answer(answers?.cancel ?? "Cancel"), answer(answers?.yes ?? "Yes", waiting.onYes)) };
 }
 
 /** @type {typeof Api.Button} */
-export function Button({ action, ask, ...attributes }) {
+export function Button({ action, ask, answers, ...attributes }) {
   const { run, problem } = useAction();
-  const { afterAsking, dialog } = useQuestion(ask, run);
-  const button = h("button", { type: "button", ...attributes, onClick: () => afterAsking(() => run(action)) });
+  const [isBusy, setBusy] = useState(false);
+  const isRunning = useRef(false); // A second click can come before the next render.
+  /** @param {() => unknown} work */
+  async function runAlone(work) {
+    setBusy((isRunning.current = true));
+    await run(work);
+    setBusy((isRunning.current = false));
+  }
+  const { afterAsking, dialog } = useQuestion({ ask, answers }, runAlone);
+  const onClick = () => isRunning.current || afterAsking(() => runAlone(action));
+  // A button that is `disabled` would lose the focus.
+  const button = h("button", { type: "button", ...attributes, ...(isBusy && { "aria-disabled": true }), onClick });
   return h(Fragment, null, button, dialog, alertOf(problem));
 }
 
@@ -89,11 +106,18 @@ function submitOnEnter(event) {
 export const Form = (props) => h(TextForm, { ...props, key: props.draftKey });
 
 /** @type {typeof Api.Form} */
-function TextForm({ label, button, initial = "", multiline, draftKey, ask, onSave }) {
+function TextForm({ label, button, initial = "", multiline, draftKey, autoFocus, className, ask, answers, onSave }) {
   const [text, setText] = useDraft(draftKey, initial);
   const { run, problem } = useAction();
-  const { afterAsking, dialog } = useQuestion(ask, run);
+  const { afterAsking, dialog } = useQuestion({ ask, answers }, run);
+  const ref = useRef(/** @type {any} */ (null));
+  useEffect(() => {
+    // A browser puts the caret before a draft or an `initial` text, which is there to be continued.
+    if (autoFocus) ref.current.setSelectionRange(ref.current.value.length, ref.current.value.length);
+  }, [autoFocus]);
   async function save() {
+    // Without text the button is disabled, and would drop the focus.
+    if (ref.current?.form.matches(":focus-within")) ref.current.focus();
     setText("");
     if (!(await run(() => onSave(text.trim())))) setText((newer) => newer || text);
   }
@@ -103,7 +127,7 @@ function TextForm({ label, button, initial = "", multiline, draftKey, ask, onSav
     afterAsking(save);
   }
   const onChange = (/** @type {{ target: { value: string } }} */ event) => setText(event.target.value);
-  const field = { "aria-label": label, placeholder: label, autoComplete: "off", value: text, onChange };
+  const field = { ref, autoFocus, "aria-label": label, placeholder: label, autoComplete: "off", value: text, onChange };
   const input = multiline ? h("textarea", { ...field, rows: text.split("\n").length, onKeyDown: submitOnEnter }) : h("input", field);
-  return h("form", { onSubmit }, input, h("button", { disabled: !text.trim() }, button), dialog, alertOf(problem));
+  return h("form", { className, onSubmit }, input, h("button", { disabled: !text.trim() }, button), dialog, alertOf(problem));
 }

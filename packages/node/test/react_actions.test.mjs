@@ -45,3 +45,58 @@ test("Enter saves several lines, but not with Shift or while composing", async (
   for (let times = 0; times < 2; times++) await press(); // The second finds no text.
   assert.deepEqual(saved, ["a\nb"]);
 });
+
+/** A promise that the test settles. */
+function later() {
+  const ends = {};
+  return Object.assign(ends, { promise: new Promise((resolve, reject) => Object.assign(ends, { resolve, reject })) });
+}
+
+test("a button ignores clicks and keeps the focus until its action has ended, even badly", async (t) => {
+  t.mock.method(console, "error", () => {});
+  const [{ find, show }, first] = [mount(t), later()];
+  const action = t.mock.fn(() => first.promise);
+  await show(Button, { action });
+  const button = find("button");
+  const state = () => [action.mock.callCount(), button.getAttribute("aria-disabled"), button.disabled];
+  button.focus();
+  await act(async () => [button.click(), button.click()]);
+  assert.deepEqual(state(), [1, "true", false]);
+  assert.equal(document.activeElement, button);
+  await act(async () => first.reject(new Error("No.")));
+  await act(async () => button.click());
+  assert.deepEqual(state(), [2, null, false]);
+});
+
+test("a form takes the next text while it saves, and its button passes the focus to the field", async (t) => {
+  const { find, show } = mount(t);
+  const onSave = t.mock.fn(() => later().promise);
+  await show(Form, { label: "Text", button: "Save", initial: "one", onSave });
+  find("button").focus();
+  await act(async () => find("button").click());
+  assert.equal(document.activeElement, find("input"));
+  Object.getOwnPropertyDescriptor(window.HTMLInputElement.prototype, "value").set.call(find("input"), "two");
+  await act(async () => find("input").dispatchEvent(new window.Event("input", { bubbles: true })));
+  await act(async () => find("button").click());
+  assert.deepEqual(onSave.mock.calls.flatMap((call) => call.arguments), ["one", "two"]);
+});
+
+test("the dialog is that of 0.8.0, unless the app words its answers or asks with an element", async (t) => {
+  Object.assign(window.HTMLDialogElement.prototype, { showModal() {}, close() {} }); // jsdom has neither.
+  const [{ find, show }, action] = [mount(t), t.mock.fn()];
+  const click = (selector) => act(async () => find(selector).click());
+  await show(Button, { action, ask: "Sure?" });
+  await click("button");
+  assert.equal(find("dialog").outerHTML, '<dialog aria-label="Sure?"><p>Sure?</p><button type="button">Cancel</button><button type="button">Yes</button></dialog>');
+  await click("dialog button");
+
+  const asking = { ask: async () => createElement("ul", null, createElement("li", null, "Sicher?")), answers: { yes: "Ja", cancel: "Nein" } };
+  for (const [type, props] of [[Button, { action }], [Form, { label: "Text", button: "Save", initial: "one", onSave: action }]]) {
+    await show(type, { ...props, ...asking });
+    await click("button");
+    assert.equal(find("dialog").textContent, "Sicher?NeinJa");
+    assert.equal(document.getElementById(find("dialog").getAttribute("aria-labelledby")), find("ul").parentElement);
+    await click("dialog button:last-child");
+  }
+  assert.equal(action.mock.callCount(), 2);
+});
