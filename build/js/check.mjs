@@ -1,4 +1,4 @@
-/** Lints every JavaScript and TypeScript file that exempt.txt does not list, and type-checks those that are not tests. */
+/** Lints every JavaScript and TypeScript file that exempt.txt does not list, and type-checks those that are not tests. Checks the React template's format. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { lstatSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
@@ -6,6 +6,7 @@ import { fileURLToPath } from "node:url";
 
 process.chdir(fileURLToPath(new URL("../..", import.meta.url)));
 const PROJECT = ".cache/tsconfig.json";
+const [PRETTIER, TEMPLATE] = ["prettier/bin/prettier.cjs", "templates/react"];
 const exempt = new Set(readFileSync("build/js/exempt.txt", "utf8").split(/\r?\n/));
 const files = execFileSync("git", ["ls-files", "-z", "--cached", "--others", "--exclude-standard"], { encoding: "utf8" })
   .split("\0")
@@ -26,6 +27,12 @@ function passesLint() {
   return status === 0;
 }
 
+function passesFormat() {
+  const { status, stdout } = run(PRETTIER, ["--list-different", TEMPLATE]);
+  if (status !== 0) console.error(`${stdout}These files are not formatted. Run: node packages/node_modules/${PRETTIER} --write ${TEMPLATE}`);
+  return status === 0;
+}
+
 function passesTypes() {
   mkdirSync(".cache", { recursive: true });
   writeFileSync(PROJECT, JSON.stringify({ extends: resolve("build/js/tsconfig.json"), files: sources.map((file) => resolve(file)) }));
@@ -40,5 +47,5 @@ function passesTypes() {
   return status === 0 || (errors.length > 0 && ours.length === 0);
 }
 
-if ([passesLint(), passesTypes()].includes(false)) process.exitCode = 1;
+if ([passesLint(), passesFormat(), passesTypes()].includes(false)) process.exitCode = 1;
 else console.log(`JavaScript: ${files.length} files linted, ${sources.length} type-checked`);

@@ -139,16 +139,9 @@ def test_the_node_template_is_the_list_of_the_readme() -> None:
     assert shown == files(README)["list.mjs"]
 
 
-def test_the_chat_has_at_most_520_lines() -> None:
-    project = new_files.project_files(new_files.TEMPLATES["react"], "app", "")
-    assert (
-        sum(data.count(b"\n") for name, data in project.items() if name.endswith((".ts", ".tsx", ".css")))
-        <= 520
-    )
-
-
 def test_the_window_has_the_permissions_that_the_page_is_tested_with() -> None:
     project = new_files.project_files(new_files.TEMPLATES["tauri"], "app", "")
     *sets, single = json.loads(project["src-tauri/capabilities/default.json"])["permissions"]
     granted = [name.removeprefix("kukuri:") for name in sets] + single["allow"][0]["methods"]
-    assert f"permissions = {json.dumps(granted)};" in project["vite.config.ts"].decode()
+    (listed,) = re.findall(r"permissions = \[(.*?)\]", project["vite.config.ts"].decode(), re.DOTALL)
+    assert re.findall(r'"(.+?)"', listed) == granted

@@ -60,8 +60,8 @@ test("a failed start is shown, and ends the app", async (t) => {
   assert.equal(await run(t, {}, "no page"), "shown: no page\nexit, sidecar ended\n");
 });
 
-test("the window may do all that the template's page needs", async () => {
+test("the window has the permissions of the template's page", async () => {
   const granted = (code) => /permissions = \[(.*?)\]/s.exec(code)[1].match(/"[^"]+"/g);
   const needed = granted(await readFile(join(REPOSITORY, "templates/react/vite.config.ts"), "utf8"));
-  assert.deepEqual(needed.filter((name) => !granted(main).includes(name)), []);
+  assert.deepEqual(granted(main), needed);
 });

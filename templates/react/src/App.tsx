@@ -1,56 +1,67 @@
-import { type Kukuri, userMessage } from "kukuri-sidecar/page";
-import { Form, useAccount, useRoom, useRooms, useUnread } from "kukuri-sidecar/react";
-import { type ComponentProps, useEffect, useState } from "react";
+import { userMessage } from "kukuri-sidecar/page";
+import { useAccount, useRooms } from "kukuri-sidecar/react";
+import { useEffect, useState } from "react";
 
-import { Chat } from "./Chat";
-import { Devices } from "./Devices";
-import { type Group, OPTIONS, shortenIds, type Tell } from "./model";
+import { Chat } from "./chat/Chat";
+import { Devices } from "./devices/Devices";
+import { Menu } from "./Menu";
+import { type Connection, OPTIONS } from "./model";
+import { Notices } from "./shared/Notices";
+import { Welcome } from "./Welcome";
 
-export function App({ node }: { node: Promise<Kukuri> }) {
+const TITLE = "__NAME__";
+const ACCOUNT_LINK_OR_SECRET = /kukuri\W*(account|secret)/i;
+
+export function App({ node }: { node: Connection }) {
   const { status, data: rooms, error, create, join } = useRooms(node, OPTIONS);
-  const [chosen, choose] = useState(sessionStorage.getItem("chosen") ?? "");
-  const [pasted, setPasted] = useState("");
-  const [notes, setNotes] = useState<string[]>([]);
-  const tell: Tell = (note) => note && setNotes((earlier) => [...earlier, shortenIds(note)]);
   const hasAccount = Boolean(useAccount(node).data?.standing);
+  // A group's id, "new" or "devices".
+  const [chosen, choose] = useState(sessionStorage.getItem("chosen") ?? "");
+  // An account's link that was pasted as an invitation.
+  const [pasted, setPasted] = useState("");
   useEffect(() => sessionStorage.setItem("chosen", chosen), [chosen]);
-  if (error) return <main className="welcome">{userMessage(error)}<details>{error.message}</details></main>;
-  if (status !== "ready") return <main className="welcome">Starting…</main>;
 
-  async function accept(text: string) {
-    if (!/kukuri\W*(account|secret)/i.test(text)) return choose((await join(text)).id);
-    if (hasAccount) throw new Error("This adds a device to an account, but this device has one. See Devices.");
-    setPasted(text);
-    choose("devices");
+  async function createGroup(name: string) {
+    const room = await create(name);
+    choose(room.id);
   }
+
+  async function accept(text: string, greeting: string) {
+    if (!ACCOUNT_LINK_OR_SECRET.test(text)) {
+      const room = await join(text, greeting ? { greeting } : {});
+      choose(room.id);
+    } else if (hasAccount) {
+      throw new Error("This adds a device to an account, but this device has one. See Devices.");
+    } else {
+      setPasted(text);
+      choose("devices");
+    }
+  }
+
+  if (error) {
+    return (
+      <main className="page">
+        {userMessage(error)}
+        <details>{error.message}</details>
+      </main>
+    );
+  }
+  if (status !== "ready") return <main className="page">Starting…</main>;
 
   const room = rooms.find(({ id }) => id === chosen);
   if (!room && chosen !== "new" && chosen !== "devices") choose(rooms.at(-1)?.id ?? "new");
   if (pasted && (hasAccount || chosen !== "devices")) setPasted("");
-  const linkTo = (place: string) => ({ "aria-current": place === chosen, onClick: () => choose(place) });
-  return <>
-    <nav>
-      <h1>__NAME__</h1>
-      {rooms.map((one) => <GroupLink key={one.id} room={one} {...linkTo(one.id)} />)}
-      <button {...linkTo("new")}>+ Create or join</button>
-      <button {...linkTo("devices")}>Devices</button>
-      {notes.map((note, at) => <p key={at} role="alert">{note}</p>)}
-      {notes.length > 0 && <button onClick={() => setNotes([])}>Dismiss</button>}
-    </nav>
-    <Devices node={node} room={rooms[0]} pasted={pasted} tell={tell} hidden={chosen !== "devices"} />
-    {room && <Chat key={room.id} node={node} room={room} tell={tell} />}
-    {chosen === "new" && <main className="welcome">
-      <title>__NAME__</title>
-      <h2>Talk without a server</h2>
-      <p>A group is encrypted, and stored on the devices of its people.</p>
-      <Form label="Name of a new group" button="Create" onSave={async (name) => choose((await create(name)).id)} />
-      <Form label="Paste an invitation" button="Join" onSave={accept} />
-    </main>}
-  </>;
-}
 
-function GroupLink({ room, ...link }: { room: Group } & ComponentProps<"button">) {
-  const name = useRoom(room).data?.name;
-  const unread = useUnread(room).data;
-  return <button {...link}><span>{name}</span>{unread > 0 && <b className="badge">{unread}</b>}</button>;
+  return (
+    <>
+      <Menu title={TITLE} rooms={rooms} chosen={chosen} onChoose={choose} />
+      <div className="pane">
+        <Notices>
+          {room && <Chat key={room.id} node={node} room={room} />}
+          {chosen === "new" && <Welcome title={TITLE} onCreate={createGroup} onJoin={accept} />}
+          <Devices node={node} room={rooms[0]} pasted={pasted} hidden={chosen !== "devices"} />
+        </Notices>
+      </div>
+    </>
+  );
 }

@@ -12,7 +12,9 @@ const PICTURE = Buffer.from("R0lGODlhAQABAIAAAP8AAAAAACwAAAAAAQABAAACAkQBADs=", 
 /** Starts the browser that CHROMIUM names, or else the installed Chromium or Chrome. */
 function startBrowser() {
   const names = process.env.CHROMIUM ? [process.env.CHROMIUM] : ["chromium", "chromium-browser"];
-  const executablePath = names.flatMap((name) => process.env.PATH.split(delimiter).map((folder) => resolve(folder, name))).find(existsSync);
+  const folders = process.env.PATH.split(delimiter);
+  const paths = names.flatMap((name) => folders.map((folder) => resolve(folder, name)));
+  const executablePath = paths.find(existsSync);
   const args = ["--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
   return chromium.launch(executablePath ? { executablePath, args } : { channel: "chrome", args });
 }
@@ -28,17 +30,23 @@ const sees = (page, text) => page.getByText(text).first().waitFor();
 test("Ada invites Ben, and they talk", { timeout: 300_000 }, async (t) => {
   const browser = await startBrowser();
   t.after(() => browser.close());
-  const server = await createServer({ mode: "test", logLevel: "warn", server: { host: "127.0.0.1", port: 0 } });
+  const server = await createServer({
+    mode: "test",
+    logLevel: "warn",
+    server: { host: "127.0.0.1", port: 0 },
+  });
   t.after(() => server.close());
   await server.listen();
   const errors = [];
-  const [ada, ben] = await Promise.all(["ada", "ben"].map(async (profile) => {
-    const page = await browser.newPage();
-    page.setDefaultTimeout(60_000);
-    page.on("pageerror", (error) => errors.push(error));
-    await page.goto(`${server.resolvedUrls.local[0]}?profile=${profile}`);
-    return page;
-  }));
+  const [ada, ben] = await Promise.all(
+    ["ada", "ben"].map(async (profile) => {
+      const page = await browser.newPage();
+      page.setDefaultTimeout(60_000);
+      page.on("pageerror", (error) => errors.push(error));
+      await page.goto(`${server.resolvedUrls.local[0]}?profile=${profile}`);
+      return page;
+    }),
+  );
 
   // An invitation lets Ben in, and other text does not.
   await type(ada, "Name of a new group", "Garden");
@@ -46,7 +54,8 @@ test("Ada invites Ben, and they talk", { timeout: 300_000 }, async (t) => {
   await click(ada, "Invite");
   await type(ben, "Paste an invitation", "Garden");
   await ben.getByRole("alert").waitFor();
-  await type(ben, "Paste an invitation", await ada.getByLabel("Invitation", { exact: true }).inputValue());
+  const invitation = await ada.getByLabel("Invitation", { exact: true }).inputValue();
+  await type(ben, "Paste an invitation", invitation);
   await type(ben, "Your name", "Ben");
   await sees(ada, /Ada, Ben|Ben, Ada/);
 
@@ -61,7 +70,8 @@ test("Ada invites Ben, and they talk", { timeout: 300_000 }, async (t) => {
 
   // A picture comes while Ben looks elsewhere. Its badge goes when he returns.
   await click(ben, "Create or join");
-  await ada.getByLabel("Picture").setInputFiles({ name: "rose.gif", mimeType: "image/gif", buffer: PICTURE });
+  const rose = { name: "rose.gif", mimeType: "image/gif", buffer: PICTURE };
+  await ada.getByLabel("Picture").setInputFiles(rose);
   await ben.locator(".badge", { hasText: /^1$/ }).waitFor();
   await click(ben, "Garden");
   await ben.getByAltText("rose.gif").evaluate((image) => image.decode());

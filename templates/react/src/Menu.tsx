@@ -1,0 +1,65 @@
+import { useJoinRequests, useRoom, useUnread } from "kukuri-sidecar/react";
+import { type ComponentProps, useRef, useState } from "react";
+
+import type { Group } from "./model";
+
+type Props = {
+  title: string;
+  rooms: readonly Group[];
+  chosen: string;
+  onChoose: (place: string) => void;
+};
+
+/** A wide window shows it beside the chosen place, and a narrow one instead of it. */
+export function Menu({ title, rooms, chosen, onChoose }: Props) {
+  const [isOpen, setOpen] = useState(false);
+  const toggle = useRef<HTMLButtonElement>(null);
+
+  function go(place: string) {
+    toggle.current?.focus(); // In a narrow window, the link is about to be hidden.
+    setOpen(false);
+    onChoose(place);
+  }
+
+  const linkTo = (place: string) => ({
+    className: "menu-link",
+    "aria-current": place === chosen,
+    onClick: () => go(place),
+  });
+
+  return (
+    <nav className={isOpen ? "menu open" : "menu"}>
+      <div className="menu-bar">
+        <h1 className="menu-title">{title}</h1>
+        <button
+          ref={toggle}
+          className="menu-toggle"
+          aria-expanded={isOpen}
+          onClick={() => setOpen(!isOpen)}
+        >
+          Menu
+        </button>
+      </div>
+      <div className="menu-links">
+        {rooms.map((room) => (
+          <GroupLink key={room.id} room={room} {...linkTo(room.id)} />
+        ))}
+        <button {...linkTo("new")}>+ Create or join</button>
+        <button {...linkTo("devices")}>Devices</button>
+      </div>
+    </nav>
+  );
+}
+
+function GroupLink({ room, ...link }: { room: Group } & ComponentProps<"button">) {
+  const name = useRoom(room).data?.name;
+  const unread = useUnread(room).data;
+  const requests = useJoinRequests(room).data.length;
+  return (
+    <button {...link}>
+      <span className="grow">{name ?? "Unnamed group"}</span>
+      {requests > 0 && <span className="badge quiet">{requests} asking</span>}
+      {unread > 0 && <span className="badge">{unread}</span>}
+    </button>
+  );
+}

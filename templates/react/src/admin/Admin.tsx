@@ -1,0 +1,63 @@
+import { Button, useRoom } from "kukuri-sidecar/react";
+
+import type { Group } from "../model";
+import { People } from "../people/People";
+import type { Invitations } from "../shared/invitations";
+import { shortId } from "../shared/names";
+import { Section } from "../shared/Section";
+import { useTellNotes } from "../shared/tell";
+import { OpenInvitations } from "./OpenInvitations";
+import { Requests } from "./Requests";
+
+export function Admin({ room, invitations }: { room: Group; invitations: Invitations }) {
+  return (
+    <div className="sections">
+      <Requests room={room} />
+      <OpenInvitations room={room} invitations={invitations} />
+      <Announcements room={room} />
+      <People room={room} />
+      <Hidden room={room} />
+    </div>
+  );
+}
+
+function Announcements({ room }: { room: Group }) {
+  const { adminsOnly } = useRoom(room).data ?? room;
+  const tellNotes = useTellNotes();
+
+  async function toggle() {
+    const result = await room.setAdminsOnly(!adminsOnly);
+    tellNotes(adminsOnly ? "Everybody can post again." : "Now only admins can post.", result);
+  }
+
+  return (
+    <Section title="Announcements">
+      <Button className="switch" role="switch" aria-checked={adminsOnly} action={toggle}>
+        Only admins can post
+      </Button>
+    </Section>
+  );
+}
+
+/** A hidden person's name is hidden too, as it may be part of the spam. */
+function Hidden({ room }: { room: Group }) {
+  const { hidden } = useRoom(room).data ?? room;
+  return (
+    <Section title="Hidden">
+      {hidden.length === 0 && <p className="hint">Nobody's messages are hidden.</p>}
+      <ul className="rows">
+        {hidden.map((person) => (
+          <li key={person} className="row">
+            <p className="row-text">
+              Somebody #{shortId(person)}{" "}
+              <span className="hint">stays removed if you unhide the messages</span>
+            </p>
+            <Button className="small" action={() => room.unhide(person)}>
+              Unhide
+            </Button>
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}

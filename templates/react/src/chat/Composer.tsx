@@ -1,0 +1,86 @@
+import { Form, type RoomInfo, useAccount, useAction, useName, useRoom } from "kukuri-sidecar/react";
+
+import { type Connection, type Group, MAX_FILE_MB } from "../model";
+import { draftKeyOf } from "../shared/leave";
+import { NameForm } from "../shared/NameForm";
+
+const REQUEST_STATES = {
+  unsent: "Stay online until a member has your request.",
+  held: "Your request has arrived.",
+  busy: "Many people are asking, so stay online.",
+};
+
+/** Why this device cannot write, or null. */
+function obstacleOf(room: Omit<RoomInfo, "mine">) {
+  const { standing, awaitsApproval, requestState, ruling } = room;
+  if (awaitsApproval)
+    return `An admin has to approve you. ${REQUEST_STATES[requestState ?? "unsent"]}`;
+  if (standing === "waiting") return "Waiting for a member to let you in…";
+  if (standing === "declined") return "An admin has declined your request.";
+  if (standing === "in_doubt") return "An admin has to confirm this device.";
+  if (standing !== "active")
+    return `You are not in this group (${standing}). Ask for a new invitation.`;
+  if (ruling === "read_only") return "An admin has made you read-only.";
+  if (ruling === "admins_only") return "Only admins can post in this group.";
+  return null;
+}
+
+type Props = { node: Connection; room: Group; onSent: () => void };
+
+export function Composer({ node, room, onSent }: Props) {
+  const info = useRoom(room).data ?? room;
+  const myName = useName(room, info.person);
+  const accountName = useAccount(node).data?.name; // It is copied into each group.
+  const { run, problem } = useAction();
+
+  async function send(text: string) {
+    await room.send({ text });
+    onSent();
+  }
+
+  async function share(input: HTMLInputElement) {
+    const file = input.files?.[0];
+    input.value = ""; // The same file can then be picked again.
+    if (!file) return;
+    if (file.size > MAX_FILE_MB * 1e6)
+      throw new Error(`Choose a picture of up to ${MAX_FILE_MB} MB.`);
+    await room.share(file);
+    onSent();
+  }
+
+  const obstacle = obstacleOf(info);
+  if (obstacle)
+    return (
+      <p className="obstacle" role="status">
+        {obstacle}
+      </p>
+    );
+  if (!myName.data && !accountName) {
+    return (
+      myName.status === "ready" && <NameForm autoFocus node={node} room={room} label="Your name" />
+    );
+  }
+  return (
+    <>
+      <label className="file-button">
+        Picture
+        <input
+          className="unseen"
+          type="file"
+          accept="image/*"
+          onChange={(event) => run(() => share(event.target))}
+        />
+      </label>
+      <Form
+        autoFocus
+        multiline
+        className="form"
+        label="Message"
+        button="Send"
+        draftKey={draftKeyOf(room)}
+        onSave={send}
+      />
+      {problem && <p role="alert">{problem}</p>}
+    </>
+  );
+}

@@ -1,0 +1,84 @@
+import type { AccountInfo } from "kukuri-sidecar/page";
+import { Button, Form, useAccount } from "kukuri-sidecar/react";
+
+import type { Connection } from "../model";
+import { Copy } from "../shared/Copy";
+import { wordsOf } from "../shared/notes";
+import { Points } from "../shared/Points";
+import { useTellNotes } from "../shared/tell";
+import { Device } from "./Device";
+
+type Props = {
+  node: Connection;
+  info: AccountInfo;
+  link: string;
+  onLink: (link: string) => void;
+  onUnlock: (secret: string) => Promise<void>;
+};
+
+export function Account({ node, info, link, onLink, onUnlock }: Props) {
+  const { standing, unlocked, devices, notes } = info;
+  const account = useAccount(node);
+  const tellNotes = useTellNotes();
+
+  async function linkDevice(name: string) {
+    onLink(await account.link({ name }));
+  }
+
+  async function askLeave() {
+    const { notes } = await account.previewLeave();
+    return (
+      <Points text="Leave the account? This device keeps its groups." points={wordsOf(notes)} />
+    );
+  }
+
+  async function leave() {
+    tellNotes("Leaving the account:", await account.leave());
+  }
+
+  return (
+    <>
+      {standing === "waiting" && <p className="hint">Waiting for your other device…</p>}
+      {standing !== "waiting" && standing !== "active" && (
+        <p className="hint">This device gets no groups ({standing}).</p>
+      )}
+      {notes.length > 0 && <p className="hint">{wordsOf(notes).join(" ")}</p>}
+      <ul className="rows">
+        {devices.map((device) => (
+          <Device
+            key={device.id}
+            node={node}
+            info={info}
+            device={device}
+            onRemoved={() => onLink("")}
+          />
+        ))}
+      </ul>
+      {unlocked && (
+        <Form
+          className="form"
+          label="Name of the new device"
+          button="Link a device"
+          onSave={linkDevice}
+        />
+      )}
+      {unlocked && link && (
+        <>
+          <p className="hint">Paste this under Devices on one other device.</p>
+          <Copy label="Link" text={link} profile="laptop" />
+        </>
+      )}
+      {!unlocked && standing !== "removed" && (
+        <Form
+          className="form"
+          label="Your secret, to link, move or remove"
+          button="Unlock"
+          onSave={onUnlock}
+        />
+      )}
+      <Button ask={askLeave} action={leave}>
+        Leave the account
+      </Button>
+    </>
+  );
+}

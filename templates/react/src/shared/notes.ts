@@ -1,0 +1,44 @@
+import type { Note } from "kukuri-sidecar/page";
+
+import { shortId } from "./names";
+
+const UNHEARD = "Stay online: no other member has heard of this yet.";
+
+/** The app's words for the codes in docs/reference/notes.md of kukuri-sidecar. */
+const WORDS: Record<string, string> = {
+  // Leaving
+  writes_unconfirmed: "Nobody has confirmed your latest changes, so some may be lost.",
+  leave_unheard: "Nobody is online, so the others will still list you.",
+  last_admin: "Nobody can invite or remove people afterwards.",
+  last_admin_unless_linked: "Unless your open link is used, no admin is left.",
+  last_owner_device: "Nobody can appoint or remove an admin again.",
+  admins_only_stays: "Members can never post again.",
+  read_only_stays: "Whoever is read-only stays so for good.",
+  hidden_stays: "Hidden messages stay hidden for good.",
+  approval_stays_open: "Nobody will answer requests to join.",
+  person_key_leaves: "Your other devices can no longer link or remove devices.",
+  invitations_ended: "Open invitations or links stop working.",
+
+  // Removing and moderating
+  device_holds_key: "This device may hold a key with which a thief can add another.",
+  removal_unheard: UNHEARD,
+  only_removed_online: UNHEARD,
+  withdrawal_unheard: "Stay online: the others honour the invitation until they hear of this.",
+  older_versions_show_hidden: "Members with an old app still see the messages.",
+  not_hidden: "The person is removed, but the messages could not be hidden.",
+  not_enforced: "An old or modified app can still write. If so, use Remove and hide.",
+
+  // A public link
+  addresses_visible: "Whoever has it can find the members' IP addresses, for ever.",
+  joining_can_be_disturbed: "With a modified app, they can also disturb others who join.",
+  needs_updated_keeper: "The group needs an up-to-date keeper, which holds the requests.",
+};
+
+/** The sidecar's English, as a sentence with short ids. */
+export function messageOf({ message }: Note) {
+  const text = message.replace(/\b[0-9a-f]{64}\b/g, shortId);
+  return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+}
+
+/** Later versions add codes, so one without words shows its message. */
+export const wordsOf = (notes: Note[]) => notes.map((note) => WORDS[note.code] ?? messageOf(note));
