@@ -148,7 +148,7 @@ explore: $(CAN_TEST) ## [SEED=7] [ARGS=tests/wire]: make test with a fresh seed 
 	@mkdir -p $(@D) && touch $@
 
 # These need builds of their own: `make app-test`, `app-deb`, `new-test`, `portable`, `sendme` and `dumbpipe` run them.
-OTHER_BUILDS := app install/test_new_projects.py e2e/test_portable.py interop/test_sendme.py interop/test_dumbpipe.py
+OTHER_BUILDS := app install/test_new_projects.py install/test_template.py e2e/test_portable.py interop/test_sendme.py interop/test_dumbpipe.py
 test-slow: released $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .cache/installers/.ready .cache/runtimes/.ready $(JS_TOOLS) $(YJS) ## [PART=1/2] [ARGS="-k keeper"]: the tests that take minutes; make interop has those with Rust peers (root)
 	@build/need.sh node
 	$(PY) -m pytest -m "slow and not interop" $(addprefix --ignore=tests/,$(OTHER_BUILDS)) $(PART:%=--part=%) $(or $(ARGS),-q -n 4 --dist worksteal)

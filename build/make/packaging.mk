@@ -30,7 +30,7 @@ new: ##* DIR=../my-app [TEMPLATE=react|tauri|node|python]: a project of your own
 
 new-test: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## make a project of each template, delete the clone, and run all but the window (needs the npm registry)
 	@build/need.sh node npm chromium cargo webkit
-	$(PY) -m pytest -q -m slow tests/install/test_new_projects.py $(ARGS)
+	$(PY) -m pytest -q -m slow tests/install/test_new_projects.py tests/install/test_template.py $(ARGS)
 
 npm-folder: $(or $(GIVEN),$(BINARY)) ## client and program in dist/npm; npm runs this when it installs from a folder or from git
 	@$(PACKER) build/npm_folder.py dist/npm $(or $(GIVEN),$(dir $(BINARY)))

@@ -8,7 +8,12 @@ import { createServer } from "vite";
 const { startBrowser } = await import(process.argv[2]);
 const browser = await startBrowser();
 const PROBE = "(globalThis.rendered ??= []).push(message); globalThis.room = room;";
-const probe = { name: "probe", enforce: "pre", transform: (code, id) => (id.endsWith("Message.tsx") ? code.replace("const author =", `${PROBE} $&`) : null) };
+function transform(code, id) {
+  if (id.endsWith("Message.tsx")) return code.replace("const author =", `${PROBE} $&`);
+  // Without its fallback the schema leaves messages out, as most apps' schemas do.
+  return id.endsWith("src/model.ts") ? code.replace(".catch({})", "") : null;
+}
+const probe = { name: "probe", enforce: "pre", transform };
 const server = await createServer({ mode: "test", logLevel: "warn", plugins: [probe], server: { host: "127.0.0.1", port: 0, forwardConsole: false } });
 const page = await browser.newPage();
 const field = (label) => page.getByLabel(label, { exact: true });
@@ -119,7 +124,7 @@ try {
   await row("Seed 10").scrollIntoViewIfNeeded();
   await type("Message", "Snow");
   await hasTitle("Garden");
-  const [own, view] = [await row("Snow").boundingBox(), await page.locator("section").boundingBox()];
+  const [own, view] = [await row("Snow").boundingBox(), await page.getByRole("log").boundingBox()];
   assert.ok(own.y > view.y && own.y + own.height <= view.y + view.height + 1);
   await setHidden(true);
   await post("Still there?");
@@ -171,9 +176,10 @@ try {
 
   // A hot update keeps the draft, unless it changes an option or a schema.
   await field("Message").fill("A draft");
-  edit("src/App.tsx", "const [chosen", "globalThis.node = node; $&"); // Both at once, as the watcher drops a change that follows within 50 ms.
-  edit("src/App.tsx", "+ Create or join", "+ New");
+  edit("src/App.tsx", "const [chosen", "globalThis.node = node; $&");
+  edit("src/Menu.tsx", "+ Create or join", "+ New");
   await page.getByText("+ New").waitFor();
+  await page.waitForFunction(() => globalThis.node);
   await post("Hot");
   assert.equal(await field("Message").inputValue(), "A draft");
   const joinWithSchema = () => page.evaluate(() => void globalThis.node.then((node) => node.remembered({ schema: { state: { "~standard": { validate: (value) => ({ value }) } } } })));
@@ -204,7 +210,7 @@ try {
   await click("Leave");
   await page.getByRole("dialog").getByText("some may be lost").waitFor();
   await click("Yes");
-  await says(/^Leaving Garden: .*some may be lost/);
+  await says("some may be lost");
   await page.screenshot({ path: "left.png" });
   await click("Dismiss");
   await page.getByRole("alert").waitFor({ state: "detached" });

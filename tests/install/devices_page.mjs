@@ -15,7 +15,7 @@ const type = (page, label, text) => field(page, label).fill(text).then(() => fie
 const click = (page, name) => page.getByRole("button", { name }).first().click();
 const confirm = (page, name) => click(page, name).then(() => click(page, "Yes"));
 const sees = (page, text) => page.getByText(text).first().waitFor();
-const asks = (page, text) => page.getByRole("dialog").getByText(text).waitFor();
+const asks = (page, text) => page.getByRole("dialog").getByText(text).first().waitFor();
 
 async function open(profile) {
   const page = await browser.newPage();
@@ -99,7 +99,7 @@ try {
 
   await click(ada, "Devices");
   await click(ada, "Remove");
-  await asks(ada, /It has your key of Choir,.*Note: in /s);
+  for (const point of ["It has your key of Choir,", /^In /]) await asks(ada, point);
   await ada.screenshot({ path: "remove-device.png" });
   await click(ada, "Yes");
   await ada.getByRole("alert").getByText("It has your key of Choir,").waitFor();
@@ -131,7 +131,7 @@ try {
   await field(ada, "Invitation").waitFor();
   await click(ada, "Devices");
   await click(ada, "Finish the move to New one");
-  await asks(ada, /Garden: .*ends open invitations/);
+  await asks(ada, "Garden: Open invitations or links stop working.");
   await ada.screenshot({ path: "move-note.png" });
   await click(ada, "Yes");
   await field(ada, "Name of this device").waitFor();
@@ -150,7 +150,7 @@ try {
   const last = await link(fresh, "New one", "last", "Last one", secret);
   await last.locator("li", { hasText: /^New one active/ }).getByRole("button", { name: "Move from it" }).click();
   await click(last, "Yes");
-  await sees(last, /Some groups are incomplete.*Unreadable there: rake\.txt/);
+  for (const text of ["Some groups are incomplete", "Unreadable there: rake.txt"]) await sees(last, text);
   await hearsOfMove(fresh, freshNode, await nodeOf("last"));
   await freshNode.account.link(); // Leaving the account would end it.
   const left = async () => [(await freshNode.remembered()).map(({ name }) => name), (await freshNode.account.get()).standing];
@@ -161,7 +161,7 @@ try {
   await sees(fresh, "still listed here have not moved");
   assert.deepEqual(await left(), [["Shed"], "active"]);
   await click(fresh, "Leave the account");
-  await asks(fresh, /Note: /);
+  await fresh.getByRole("dialog").getByRole("listitem").first().waitFor();
   await click(fresh, "Cancel");
   await confirm(fresh, "Give up the incomplete groups");
   await field(fresh, "Name of this device").waitFor();

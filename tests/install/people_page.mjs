@@ -10,7 +10,7 @@ const page = await browser.newPage();
 const field = (label) => page.getByLabel(label, { exact: true });
 const type = (label, text) => field(label).fill(text).then(() => field(label).press("Enter"));
 const click = (name, within = page) => within.getByRole("button", { name, exact: true }).click();
-const row = (text) => page.locator("li", { hasText: text });
+const row = (text) => page.locator(".row", { hasText: text });
 const asks = (text) => page.getByRole("dialog").getByText(text).waitFor();
 const shoot = (name) => page.screenshot({ path: `${name}.png` });
 const stayOnline = page.getByRole("status").getByText("Stay online");
@@ -105,7 +105,7 @@ try {
   await ben.invite({ uses: 50 });
   while (!(await ada.invitations()).some(({ uses }) => uses === 50)) await ada.synced(); // No event tells her of it.
   await click("Make member", row(benTag));
-  await asks(/ends open invitations.*50 uses left/);
+  await asks("Open invitations or links stop working.");
   await shoot("demote");
   await click("Cancel");
   assert.equal(ada.people.find(({ person }) => person === ben.person).role, "admin");
@@ -119,14 +119,14 @@ try {
   await click("Yes");
   await row(`${cemTag} admin, away`).waitFor();
   await click("Remove", row(cemTag));
-  await asks(/ends open invitations.*50 uses left/);
+  await asks("Open invitations or links stop working.");
   await click("Yes");
   await row(cemTag).waitFor({ state: "detached" });
-  await page.getByRole("alert").getByText(`Removing ${cemTag}: `).waitFor();
+  await page.getByRole("alert").getByText(`Removing ${cemTag}:`).waitFor();
 
   // The owner learns what her leaving would do while she can still stay.
   await click("Leave");
-  await asks("the owner's last device");
+  await asks("Nobody can appoint or remove an admin again.");
   await shoot("leave");
   await click("Cancel");
   await click("Remove", row("admin"));

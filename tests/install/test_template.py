@@ -1,0 +1,41 @@
+"""`make new-test`: the React template's page in Chromium. Screenshots go to .cache/template/."""
+
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from peers.launcher import BINARY
+from peers.sidecar import ROOT
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+SCREENSHOTS = ROOT / ".cache/template"
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    folder = tmp_path_factory.mktemp("template") / "my-app"
+    subprocess.run(["make", "-s", "new", f"DIR={folder}", f"FROZEN={BINARY.parent}"], cwd=ROOT, check=True)
+    # The scripts import the project's own Vite.
+    for name in ("template_kit.mjs", "admin_page.mjs", "using_page.mjs"):
+        shutil.copy(Path(__file__).with_name(name), folder)
+    yield folder
+    shutil.rmtree(folder)
+
+
+def run(project: Path, script: str, *arguments: str) -> None:
+    env = os.environ | {"KUKURI_TEST_GUARD": "1", "REPOSITORY": str(ROOT), "SCREENSHOTS": str(SCREENSHOTS)}
+    subprocess.run(["node", script, *arguments], cwd=project, env=env, check=True)
+
+
+@pytest.mark.parametrize("way", ["keyboard", "narrow"])
+def test_an_admin_runs_a_group(project: Path, way: str) -> None:
+    run(project, "admin_page.mjs", way)
+
+
+def test_the_page_takes_everyday_input(project: Path) -> None:
+    run(project, "using_page.mjs")
