@@ -1,13 +1,17 @@
 /** The board's forms, dialogs and notices. */
+import { userMessage } from "kukuri-sidecar/page";
 import { useEffect, useRef, useState, useTransition, type ComponentProps, type ReactNode } from "react";
 
 import { TITLE_LENGTH } from "./model";
+
+/** A refusal, as when an admin has made somebody read-only, is no fault to report, so it comes in a user's words. */
+const reasonOf = (error: Error & { kind?: string }) => (error.kind === "not_permitted" ? userMessage(error) : error.message);
 
 /** Runs what a person has asked for. `problem` shows why it failed. */
 export function useAction() {
   const [isBusy, start] = useTransition();
   const [message, setMessage] = useState("");
-  const run = (action: () => Promise<unknown>) => start(() => action().then(() => setMessage(""), (error: Error) => setMessage(error.message)));
+  const run = (action: () => Promise<unknown>) => start(() => action().then(() => setMessage(""), (error: Error) => setMessage(reasonOf(error))));
   return { run, isBusy, problem: message && <p role="alert">{message}</p> };
 }
 

@@ -183,6 +183,16 @@ step("hostile text stays text, and invalid values are left out", async () => {
   await ada.sees("Ben", ada.page.locator(".people"));
 });
 
+step("a read-only member is told why a card is refused, and keeps its text", async () => {
+  const [[adaRoom], [benRoom]] = await Promise.all(["ada", "ben"].map(async (profile) => (await nodeOf(profile)).remembered({ names: true })));
+  await adaRoom.setReadOnly(benRoom.person);
+  await eventually(() => benRoom.ruling, "read_only");
+  await ben.click("Close");
+  await ben.type("Add a card", BARREL, ben.column("Done"));
+  await ben.sees(/^An admin has turned off writing for you/, ben.page.getByRole("alert"));
+  assert.equal(await ben.column("Done").getByLabel("Add a card").inputValue(), BARREL);
+});
+
 step("Ada removes Ben, whose comments keep his name", async () => {
   await ada.confirm("Remove");
   await ben.sees("You were removed");

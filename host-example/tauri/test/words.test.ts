@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { rulingOf } from "../src/ruling.ts";
 import { en } from "../src/words/en.ts";
 import { ja } from "../src/words/ja.ts";
 
@@ -17,4 +18,11 @@ test("Japanese says everything that English says, in Japanese", () => {
   const same = japanese.filter(([, text], index) => text !== "" && text === english[index]?.[1]).map(([path]) => path);
   // Versions are the same everywhere, and texts of the sidecar itself come as they are.
   assert.deepEqual(same, ["network.advice", "settings.about"]);
+});
+
+test("a ruling's refusal is worded in the user's language, and other errors are left alone", () => {
+  const refusal = (ruling: string | null) => ({ kind: "not_permitted", details: { needs: "admin", ruling } });
+  assert.match(rulingOf(en, refusal("read_only")) ?? "", /read-only/);
+  assert.equal(rulingOf(ja, refusal("admins_only")), ja.group.ruling.admins_only);
+  for (const other of [refusal(null), refusal("a_later_one"), new Error("No."), null]) assert.equal(rulingOf(en, other), undefined);
 });

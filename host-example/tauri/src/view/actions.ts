@@ -4,6 +4,7 @@ import { guard } from "lit-html/directives/guard.js";
 import { repeat } from "lit-html/directives/repeat.js";
 
 import { reasonOf } from "../live.ts";
+import { rulingOf } from "../ruling.ts";
 import { isGone } from "../pages.ts";
 import type { Shell } from "../shell.ts";
 import { isAdmin, type Message, writerOf } from "../world.ts";
@@ -109,5 +110,5 @@ function drawAndFocus(shell: Shell, line: Element, selector: string) {
 }
 
 function refuse(shell: Shell, error: unknown) {
-  shell.say(isGone(error) ? shell.words.search.gone : reasonOf(error));
+  shell.say(isGone(error) ? shell.words.search.gone : (rulingOf(shell.words, error) ?? reasonOf(error)));
 }

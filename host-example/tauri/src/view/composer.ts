@@ -4,6 +4,7 @@ import { guard } from "lit-html/directives/guard.js";
 import { keyed } from "lit-html/directives/keyed.js";
 
 import { reasonOf } from "../live.ts";
+import { rulingOf } from "../ruling.ts";
 import type { Shell } from "../shell.ts";
 import { conversation } from "../world.ts";
 import { lock } from "./lock.ts";
@@ -39,7 +40,7 @@ export function composer(shell: Shell, id: string, person: string | null) {
       if (told.size) shell.say([...told].join(" "));
     } catch (error) {
       write(`${text}\n${world.drafts[key] ?? ""}`.trim());
-      shell.say(reasonOf(error));
+      shell.say(rulingOf(words, error) ?? reasonOf(error));
     }
   };
   const name = person && shell.nameOfPerson(id, person);

@@ -2,6 +2,7 @@ import { html } from "lit-html";
 import type { SharedFile } from "tauri-plugin-kukuri-api";
 
 import { reasonOf } from "../live.ts";
+import { rulingOf } from "../ruling.ts";
 import type { Shell } from "../shell.ts";
 import type { Message } from "../world.ts";
 
@@ -29,7 +30,7 @@ export function photoButton(shell: Shell, id: string, person: string | null) {
     try {
       if (picture) await shell.talks.show(id, person, picture, words.photo.text);
     } catch (error) {
-      shell.say(error instanceof DOMException ? words.photo.unreadable : reasonOf(error));
+      shell.say(error instanceof DOMException ? words.photo.unreadable : (rulingOf(words, error) ?? reasonOf(error)));
     }
     field.value = "";
   };

@@ -54,6 +54,10 @@ export const en = {
       in_doubt: ["An admin must confirm this device.", "It keeps all it has, but gets nothing new and cannot write until then."],
       removed: ["You were removed from this group.", "This computer keeps what it has received. It gets nothing new, and cannot write."],
     } satisfies Record<Exclude<TopicInfo["standing"], "active" | null>, [string, string]>,
+    ruling: {
+      read_only: "An admin has made you read-only in this group. You can still write privately to an admin.",
+      admins_only: "Only admins can post in this group. You can still react, and write privately.",
+    },
     open: (count: number) => (count === 1 ? "1 member" : `${count} members`),
     title: (topic: string) => `Members of “${topic}”`,
     role: { owner: "Owner", admin: "Admin", member: "Member" },
