@@ -145,7 +145,7 @@ try {
   await setFocus(true);
   await isAllRead();
 
-  await click("Delete");
+  await row("Snow").getByRole("button", { name: "Delete" }).click();
   await page.screenshot({ path: "chat.png" });
   await click("Yes");
   await row("Snow").waitFor({ state: "detached" });

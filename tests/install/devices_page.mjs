@@ -131,7 +131,7 @@ try {
   await field(ada, "Invitation").waitFor();
   await click(ada, "Devices");
   await click(ada, "Finish the move to New one");
-  await asks(ada, "Garden: Open invitations or links stop working.");
+  await asks(ada, "Garden: Open invitations or links stop working");
   await ada.screenshot({ path: "move-note.png" });
   await click(ada, "Yes");
   await field(ada, "Name of this device").waitFor();

@@ -105,7 +105,7 @@ try {
   await ben.invite({ uses: 50 });
   while (!(await ada.invitations()).some(({ uses }) => uses === 50)) await ada.synced(); // No event tells her of it.
   await click("Make member", row(benTag));
-  await asks("Open invitations or links stop working.");
+  await asks("Open invitations or links stop working (uses left: 50).");
   await shoot("demote");
   await click("Cancel");
   assert.equal(ada.people.find(({ person }) => person === ben.person).role, "admin");
@@ -119,7 +119,7 @@ try {
   await click("Yes");
   await row(`${cemTag} admin, away`).waitFor();
   await click("Remove", row(cemTag));
-  await asks("Open invitations or links stop working.");
+  await asks("Open invitations or links stop working (uses left: 50).");
   await click("Yes");
   await row(cemTag).waitFor({ state: "detached" });
   await page.getByRole("alert").getByText(`Removing ${cemTag}:`).waitFor();

@@ -1,5 +1,5 @@
 import { useRoom, useUnread } from "kukuri-sidecar/react";
-import { useRef, useState } from "react";
+import { type MouseEvent, useRef, useState } from "react";
 
 import { Admin } from "../admin/Admin";
 import { type Connection, type Group, isAdmin } from "../model";
@@ -11,6 +11,14 @@ import { Header, type Screen } from "./Header";
 import { Invitation, StayOnline } from "./Invitation";
 import { Messages } from "./Messages";
 import "./chat.css";
+
+/**
+ * An action can be over between the two halves of a double click. The second half would then
+ * invite again, or approve whoever has moved up in the list.
+ */
+function ignoreSecondClick(event: MouseEvent) {
+  if (event.detail > 1) event.stopPropagation();
+}
 
 export function Chat({ node, room }: { node: Connection; room: Group }) {
   const { name, role } = useRoom(room).data ?? room;
@@ -28,7 +36,7 @@ export function Chat({ node, room }: { node: Connection; room: Group }) {
 
   const title = name ?? "Unnamed group";
   return (
-    <main className="chat">
+    <main className="chat" onClickCapture={ignoreSecondClick}>
       <title>{unread > 0 ? `(${unread}) ${title}` : title}</title>
       <Header room={room} title={title} screen={screen} onScreen={setScreen} onInvite={invite} />
       {made && (

@@ -1,5 +1,4 @@
 import { Button, useJoinRequests, usePeople, useRoom, useSync } from "kukuri-sidecar/react";
-import type { MouseEvent } from "react";
 
 import { type Group, isAdmin } from "../model";
 import { useLeave } from "../shared/leave";
@@ -16,11 +15,6 @@ type Props = {
   onScreen: (screen: Screen) => void;
   onInvite: () => Promise<void>;
 };
-
-/** Inviting can be over between the two halves of a double click, so `Button` would take both. */
-function ignoreSecondClick(event: MouseEvent) {
-  if (event.detail > 1) event.stopPropagation();
-}
 
 export function Header({ room, title, screen, onScreen, onInvite }: Props) {
   const { role } = useRoom(room).data ?? room;
@@ -45,11 +39,7 @@ export function Header({ room, title, screen, onScreen, onInvite }: Props) {
         {hasUnsent && <p className="hint">Some changes are only on this device.</p>}
       </div>
       <div className="buttons">
-        {isAdmin(role) && (
-          <Button action={onInvite} onClickCapture={ignoreSecondClick}>
-            Invite
-          </Button>
-        )}
+        {isAdmin(role) && <Button action={onInvite}>Invite</Button>}
         <button onClick={() => toggle("people")}>
           {screen === "people" ? "Messages" : "People"}
         </button>

@@ -43,7 +43,7 @@ export function Devices({ node, room, pasted, hidden }: Props) {
   if (!info) return <main className="page">{error ? userMessage(error) : "Starting…"}</main>;
 
   return (
-    <main ref={keepFocus} className="page" tabIndex={-1}>
+    <main ref={keepFocus} className="page devices" tabIndex={-1}>
       <title>Your devices</title>
       <h2 className="page-title">Your devices</h2>
       {secret && <NewSecret secret={secret} onCheck={unlock} />}

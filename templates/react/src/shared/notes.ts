@@ -5,7 +5,7 @@ import { shortId } from "./names";
 const UNHEARD = "Stay online: no other member has heard of this yet.";
 
 /** The app's words for the codes in docs/reference/notes.md of kukuri-sidecar. */
-const WORDS: Record<string, string> = {
+const WORDS: Record<string, string | ((values: Note["values"]) => string)> = {
   // Leaving
   writes_unconfirmed: "Nobody has confirmed your latest changes, so some may be lost.",
   leave_unheard: "Nobody is online, so the others will still list you.",
@@ -17,7 +17,7 @@ const WORDS: Record<string, string> = {
   hidden_stays: "Hidden messages stay hidden for good.",
   approval_stays_open: "Nobody will answer requests to join.",
   person_key_leaves: "Your other devices can no longer link or remove devices.",
-  invitations_ended: "Open invitations or links stop working.",
+  invitations_ended: ({ uses }) => `Open invitations or links stop working (uses left: ${uses}).`,
 
   // Removing and moderating
   device_holds_key: "This device may hold a key with which a thief can add another.",
@@ -41,4 +41,9 @@ export function messageOf({ message }: Note) {
 }
 
 /** Later versions add codes, so one without words shows its message. */
-export const wordsOf = (notes: Note[]) => notes.map((note) => WORDS[note.code] ?? messageOf(note));
+export function wordsOf(notes: Note[]) {
+  return notes.map((note) => {
+    const words = WORDS[note.code] ?? messageOf(note);
+    return typeof words === "function" ? words(note.values) : words;
+  });
+}
