@@ -131,8 +131,8 @@ test("a second start opens another window of the same person, and --person is so
   assert.deepEqual([ben.stderr, ben.stdout, await ended], ["", "exit, sidecar ended\n", [0, null]]);
 });
 
-test("the window may do all that the template's page needs", async () => {
+test("the window has the permissions of the template's page", async () => {
   const granted = (code) => /permissions = \[(.*?)\]/s.exec(code)[1].match(/"[^"]+"/g);
   const needed = granted(await readFile(join(REPOSITORY, "templates/react/vite.config.ts"), "utf8"));
-  assert.deepEqual(needed.filter((name) => !granted(main).includes(name)), []);
+  assert.deepEqual(granted(main), needed);
 });
