@@ -78,7 +78,7 @@ def test_every_line_has_one_bound_and_every_time_a_clock():
 def test_the_guide_names_the_budgets_of_the_gate():
     guide = Path(__file__).parents[2].joinpath("CONTRIBUTING.md").read_text("utf-8")
     section = guide.partition("\n## Budgets\n")[2].partition("\n\n")[0]
-    rows = [line for line in section.splitlines() if line.startswith("| ")][1:]
-    gated = [row for row in rows if not row.startswith("| `make ")]
+    command = " `make bench-check` |"
+    gated = [row.removesuffix(command) for row in section.splitlines() if row.endswith(command)]
     assert gated
     assert set(gated) <= {f"| {budget.label} | {budget.bound} {budget.unit} |" for budget in load()}
