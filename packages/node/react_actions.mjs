@@ -1,4 +1,5 @@
 /** A hook, a button and a form for actions that can fail. They have no styles. Types are in react.d.mts. */
+/* oxlint-disable react/refs -- Without JSX, the rule takes a ref that is passed to `h` for one that is read. */
 import { createElement as h, Fragment, isValidElement, useCallback, useEffect, useId, useRef, useState } from "react";
 
 import { userMessage } from "./page/user_message.mjs";

@@ -29,7 +29,7 @@ def arguments(command: Command | None, args: Args = ()) -> list[str]:
     command = command or find_sidecar()
     line = [os.fspath(command)] if isinstance(command, (str, os.PathLike)) else list(command)
     require_executable(line[0])
-    return [*line, *map(os.fspath, args)]
+    return line + [os.fspath(one) for one in args]
 
 
 def command_for(params: Mapping[str, object], command: Command | None) -> Command | None:
