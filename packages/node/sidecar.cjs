@@ -45,6 +45,8 @@ class Sidecar {
   constructor(given = {}, initialize = null) {
     this.#initialize = initialize;
     const { command, binary, args = [], env, onLog, onProtocolError } = knownOptions("Sidecar.spawn", given, SPAWN_OPTIONS);
+    if (command && args?.length) process.emitWarning("args is ignored beside command: add the arguments to command", "KukuriWarning");
+    if (!command && typeof args === "string") throw new TypeError('args takes a list with one item for each argument, such as ["--config", path]');
     const [program, ...rest] = command ?? [findSidecar(binary, env ?? process.env), ...args];
     if (!command && !binary) this.#found = program;
     // Its own process group, so that the last step of close() reaches whatever it started.

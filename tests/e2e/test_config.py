@@ -162,6 +162,15 @@ async def test_a_bundle_that_cannot_be_read_is_a_bad_argument(tmp_path: Path) ->
     process = await anyio.run_process(arguments, check=False, env=environment)
     assert process.returncode == 2
     assert b"No such file" in process.stderr
+    assert b"only the last --config" not in process.stderr
+
+
+@pytest.mark.parametrize("between", [[], ["serve", "keeper", "--data-dir", "keeper"]])
+async def test_a_second_bundle_gets_a_warning(tmp_path: Path, between: list[str]) -> None:
+    environment = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
+    arguments = [*command(), "--config", "first.json", *between, "--config=second.json"]
+    process = await anyio.run_process(arguments, check=False, env=environment, cwd=tmp_path)
+    assert b"only the last --config is read" in process.stderr
 
 
 @pytest.mark.long

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -201,3 +202,11 @@ test(
     assert.ok(await gone(grandchild));
   },
 );
+
+test("args in one string are refused, and args beside a command get a warning", async (t) => {
+  assert.throws(() => Sidecar.spawn({ binary: process.execPath, args: "--config defaults.json" }), /args takes a list/);
+  const warned = once(process, "warning");
+  const sidecar = Sidecar.spawn({ command: [process.execPath, fake], args: ["--config", "defaults.json"] });
+  t.after(() => sidecar.close());
+  assert.match((await warned)[0].message, /args is ignored beside command/);
+});
