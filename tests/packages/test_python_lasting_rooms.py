@@ -46,7 +46,7 @@ def settings(node, room):
 
 
 def warnings(caplog):
-    return [record.getMessage() for record in caplog.records if record.module == "node"]
+    return [record.getMessage() for record in caplog.records if record.module in ("node", "notes")]
 
 
 @pytest.mark.parametrize("has_profile", [False, True])

@@ -1,10 +1,12 @@
 """Random lives with two keepers, and proof that their checks notice an app that breaks a promise."""
 
 import pytest
+from anyio import sleep
 
 from kukuri_sidecar.node.account.account import Account
 from kukuri_sidecar.node.enrolment import choice
 from kukuri_sidecar.node.enrolment.roll import Roll
+from kukuri_sidecar.node.enrolment.service import SETTLE_S
 from sim.town.keeper_lives import MISHAPS, tell
 
 IN_EVERY_LIFE = {*MISHAPS, "away", "OFFER", "message compared", "state compared", "copies counted"}
@@ -47,8 +49,11 @@ async def no_note_is_given(life, patch):
 
 
 async def a_removal_is_ignored(life, patch):
+    choose = choice.choose
+    patch.setattr(choice, "choose", lambda group, keeper: choose(group, keeper._replace(was_removed=False)))
     patch.setattr(choice, "_is_welcome", lambda *_: True)
     await life.happen("removes")
+    await sleep(3 * SETTLE_S)  # Only the next survey invites the keeper again.
     await life.check()
 
 
