@@ -24,7 +24,7 @@ from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import MessageId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_topic import TopicKeys
-from kukuri_sidecar.wire.reconcile import Kind
+from kukuri_sidecar.wire.reconcile import Kind, Outline, Survey, decode_reconcile
 from sim.delivery_plan import Absence, Fault, Plan, Retraction, Talk
 from sim.faulty_net import FaultyNet
 from sim.judge import NEWS, Frame, Host, Sent
@@ -75,7 +75,10 @@ class Process(Member):
                     seen["retracted"] = [seq for seq, content in stored if not content]
 
     def note_frame(self, peer: bytes, stream: bytes, body: bytes) -> None:
-        self.host.frames.append(Frame(anyio.current_time(), peer.hex(), stream != HISTORY_STREAM))
+        message = decode_reconcile(body) if stream == HISTORY_STREAM else None
+        is_about_unsent = isinstance(message, Survey | Outline) and message.number >> 29 == 7
+        frame = Frame(anyio.current_time(), peer.hex(), stream != HISTORY_STREAM, is_about_unsent)
+        self.host.frames.append(frame)
 
     def follow(self, topic_id: TopicId) -> None:
         history = self.history.open[topic_id]

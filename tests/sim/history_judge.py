@@ -83,7 +83,10 @@ def _retractions(host: Host, hosts: Sequence[Host]) -> Found:
 
 
 def _chatter(hosts: Sequence[Host]) -> Iterator[str]:
-    """Once all have caught up, each may make each neighbour one offer, and answer those that it gets."""
+    """Once all have caught up, each may make each neighbour one offer, and answer those that it gets.
+
+    A neighbour with low limits may never take a write, so its author may go on asking, but only rarely.
+    """
     calm_at = CATCH_UP_S + max((at for host in hosts for at, _ in host.of(*NEWS)), default=0)
     offers = defaultdict(list)
     for host in hosts:
@@ -95,6 +98,12 @@ def _chatter(hosts: Sequence[Host]) -> Iterator[str]:
             rounds = offers[host.endpoint_id, peer] + offers[peer, host.endpoint_id]
             frames = [frame for frame in host.frames if frame.peer == peer and frame.at > calm_at]
             extra = [frame for frame in frames if frame.is_offer][1:]
-            extra += [frame for frame in frames if not any(0 <= frame.at - at < ROUND_S for at in rounds)]
+            others = [frame for frame in frames if not any(0 <= frame.at - at < ROUND_S for at in rounds)]
+            extra += [frame for frame in others if not frame.is_about_unsent]
+            asked = [frame for frame in others if frame.is_about_unsent]
+            # Each of the two may ask, so one direction has a question and an answer in each round.
+            extra += [
+                later for one, later in zip(asked, asked[2:], strict=False) if later.at < one.at + ROUND_S
+            ]
             if extra:
                 yield f"not silent: {host.name} sends {peer[:10]} {len(extra)} frames, {extra[0].at:.0f} s"

@@ -36,6 +36,7 @@ class Frame(NamedTuple):
     at: float
     peer: str
     is_offer: bool
+    is_about_unsent: bool = False  # It asks whether a neighbour has our writes, or answers that.
 
 
 @dataclass(eq=False)

@@ -171,4 +171,7 @@ async def test_both_diagnoses_name_a_neighbour_that_saves_in_neither_group(town,
         await sleep(NOT_SAVED_S + 10)
         for device in ada, second, ada:
             found = (await device.call("topic.diagnose"))["findings"]
-            assert [(one["code"], one["peers"]) for one in found] == [("not_saved", [ben.laptop.id])]
+            codes = ["not_saved", "version_differs"] if release else ["not_saved"]
+            assert [(one["code"], one["peers"]) for one in found] == [
+                (code, [ben.laptop.id]) for code in codes
+            ]

@@ -16,7 +16,8 @@ const blocks = async (name) => Array.from((await guide(name)).matchAll(/```js\n(
 
 test("a page switches a source, joins, publishes and reads the feed, also after a crash", { timeout: 240_000 }, async (t) => {
   const folder = await realpath(await mkdtemp(join(tmpdir(), "feed-page-")));
-  const [[switchOff, fallBack], [talk]] = await Promise.all(["discovery", "feed"].map(blocks));
+  const [discovery, [talk]] = await Promise.all(["discovery", "feed"].map(blocks));
+  const [switchOff, fallBack] = discovery.filter((code) => code.includes('"config.set"'));
   const page = `import { connect } from "kukuri-sidecar/page";
     const node = await connect();
     const ticket = await window.bensTicket();

@@ -24,7 +24,7 @@ async function open(t, options) {
 
 function warnings(t) {
   const emit = t.mock.method(process, "emitWarning", () => {});
-  return () => emit.mock.calls.map((call) => call.arguments[0]);
+  return () => emit.mock.calls.map(({ arguments: [warning] }) => warning.message ?? warning);
 }
 
 function restart(node, room) {

@@ -38,6 +38,8 @@ test("SvelteKit renders the guide's page, which then connects", LIMIT, async (t)
 const ELECTRON = `Object.assign(process, { type: "browser", resourcesPath: process.cwd() });
 const nothing = () => {};
 const app = Object.assign(new (require("events"))(), { whenReady: async () => {}, requestSingleInstanceLock: () => true, exit: nothing });
+app.commandLine = { getSwitchValue: () => "" };
+app.getPath = () => process.env.HOME;
 app.quit = () => app.emit("will-quit", { preventDefault: nothing });
 function BrowserWindow({ webPreferences }) {
   process.stdout.write(webPreferences.preload);
