@@ -150,7 +150,8 @@ async def test_the_rest_of_a_folder_is_not_offered_while_one_of_its_files_fails(
     await say(old, topic, (await old.call("blob.add", topic_id=topic, path=str(folder)))["ticket"])
     (folder / "b.txt").unlink()
     await link(old, new)
-    get = FileFetch._get
+    get, add_folder, folders = FileFetch._get, FileFetch._add_folder, []
+    monkeypatch.setattr(FileFetch, "_add_folder", lambda *args: folders.append(args) or add_folder(*args))
 
     async def stall_on_the_last(self, wanted):
         if wanted.hash == blake3(b"c.txt").digest():
@@ -160,8 +161,9 @@ async def test_the_rest_of_a_folder_is_not_offered_while_one_of_its_files_fails(
     with monkeypatch.context() as patch:
         patch.setattr(FileFetch, "_get", stall_on_the_last)
         assert (await fetch(new, old, topic, "the line is down"))["unreadable"] == []
+    assert len(folders) == 0
     (lost,) = (await fetch(new, old, topic, "can no longer read"))["unreadable"]
-    assert (lost["name"], lost["rest"]["files"]) == ("trip/b.txt", 2)
+    assert (lost["name"], lost["rest"]["files"], len(folders)) == ("trip/b.txt", 2, 1)
 
 
 @in_town
