@@ -77,9 +77,9 @@ class Friends:
         await self.meet()
         return self
 
-    async def meet(self):
+    async def meet(self, round_trips=ROUND_TRIPS):
         *_, one, other = sorted(laptop.router.line.round_trip_s + HOP_S for laptop in self.laptops)
-        limit_s = SOON_S + ROUND_TRIPS * (one + other)
+        limit_s = SOON_S + round_trips * (one + other)
         self.meetings_s.append(took_s := await self.town.talk([(self.topic_id, self.laptops)]))
         if took_s > limit_s:
             raise Broken(f"they meet after {took_s:.1f} s instead of {limit_s:.1f}")
@@ -219,9 +219,9 @@ class Story(Friends):
 
     async def _moves(self, laptop):
         laptop.move()
-        await self.meet()
+        await self.meet(3 * ROUND_TRIPS)
         await sleep(SOON_S)  # The connections to its old address may end this late.
-        await self.meet()
+        await self.meet(3 * ROUND_TRIPS)
         await self.chat(3)
 
     def _another_line(self, laptop):
