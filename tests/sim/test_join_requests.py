@@ -428,7 +428,8 @@ async def test_an_applicant_finds_members_by_every_scheme_and_is_listed_by_none(
     assert eve.sidecar.node.rendezvous._nearby.tags() == ()
     await ben.start()
     await has(eve, topic, "request", "held", patience_s=60)
-    await sleep(5)
+    await sleep(35)
+    assert counters.announces == 0
     assert (eve.sidecar.node.rendezvous.disclosed(), connected(eve)) == ({}, set())
     await ada.start()
     await lists(ada, topic, {eve: ""}, patience_s=20)

@@ -61,7 +61,10 @@ class Story:
             case "removes":
                 group.end(group.find(key))
             case "promotes":
-                group.appoint(group.find(key)[0])
+                # Like `group.set_role`, this leaves out the owner and those who have gone.
+                person = next(iter(group.roster.grants_of(group.find(key)[0].person.key)), None)
+                if person and person is not group.log.owner:
+                    group.appoint(person)
             case "demotes":
                 group.demote(group.find(key)[0])
             case "leaves":
