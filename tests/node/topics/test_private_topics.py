@@ -35,11 +35,12 @@ async def village(rng):
 
 @pytest.fixture
 def wire(monkeypatch):
-    """Record all stream data, by its (sender, receiver)."""
-    sent, send = {}, SimConnection.send
+    """Record all stream data, by its (sender, receiver), each piece with the first piece of its stream."""
+    sent, openings, send = {}, {}, SimConnection.send
 
     def recorded(connection, stream_id, data, *, end=False):
-        sent.setdefault((connection.owner.endpoint_id, connection.peer), []).append(data)
+        opening = openings.setdefault((connection, stream_id), data)
+        sent.setdefault((connection.owner.endpoint_id, connection.peer), []).append((opening, data))
         send(connection, stream_id, data, end=end)
 
     monkeypatch.setattr(SimConnection, "send", recorded)
@@ -87,7 +88,7 @@ async def intrude(outsider, member, proof=b""):
 
 
 def topic_frames(wire, sender, receiver):
-    return [data for data in wire.get((sender.id, receiver.id), ()) if TAGS_STREAM not in data]
+    return [data for opening, data in wire.get((sender.id, receiver.id), ()) if TAGS_STREAM not in opening]
 
 
 @pytest.mark.parametrize(
@@ -213,7 +214,7 @@ async def test_a_connected_stranger_is_told_no_topic_id(village, wire):
     await enter(member, None, topic_id=ids[1])
     await enter(member, KEYS)
     await anyio.sleep(120)
-    sent = wire[member.id, stranger.id]
+    sent = [data for _, data in wire[member.id, stranger.id]]
     assert not any(topic_id in b"".join(sent) for topic_id in (*ids, ID))
     assert len(sent[0]) - 36 == len(sent[1]), "one topic looks like three"
 
