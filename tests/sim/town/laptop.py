@@ -86,6 +86,7 @@ class Laptop:
     # --- the machine -------------------------------------------------------------------------------------
 
     async def start(self):
+        self.town.install(self.program)  # A test may have changed it, for an upgrade or a downgrade.
         self.sidecar = sidecar = Sidecar(self)
         options = self.program.module("node.startup").NodeOptions(
             data_dir=self._profile, secret_key_seed=self._seed, config=self.config, **self.options

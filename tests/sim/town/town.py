@@ -55,11 +55,15 @@ class Town:
         """Move all wall clocks ahead. A laptop that runs takes that for a sleep."""
         self._began_s += 86_400 * days
 
-    def laptop(self, config=None, *, router="cone", line=UNLIMITED, ahead_s=0.0, program=system.OURS):
-        """``config`` changes the defaults, in which only the servers are the town's."""
+    def install(self, program):
+        """Give a version the town's sockets and clocks in place of the real ones."""
         if program not in self._programs:
             self._programs.append(program)
             system.install(self._patch, self, program)
+
+    def laptop(self, config=None, *, router="cone", line=UNLIMITED, ahead_s=0.0, program=system.OURS):
+        """``config`` changes the defaults, in which only the servers are the town's."""
+        self.install(program)
         self.laptops.append(laptop := Laptop(self, program, self.config(config), router, ahead_s))
         laptop.router.set_line(line)
         return laptop
