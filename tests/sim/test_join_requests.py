@@ -610,3 +610,21 @@ async def test_the_release_opens_the_profiles_of_an_applicant_and_an_admin(town)
     eve.program = ours
     await eve.start()
     await has(eve, topic, "request", "held")
+
+
+@pytest.mark.long
+@in_town
+async def test_the_release_opens_a_declined_applicants_profile_and_keeps_the_refusal(town):
+    ada, eve, topic, link = await club(town)
+    own, ours = await group(eve, "own"), eve.program
+    await apply(eve, link)
+    await lists(ada, topic, {eve: ""})
+    await decide(ada, "decline", topic, eve)
+    await has(eve, topic, "standing", "declined", patience_s=40)
+    await ada.quit()
+    for program, standing in ((released_program(released.TENTH), "waiting"), (ours, "declined")):
+        await eve.quit()
+        eve.program = program
+        await eve.start()
+        assert [await members(eve, one, "standing") for one in (own, topic)] == ["active", standing]
+        await group(eve, standing)  # This rewrites the file that holds the refusal.
