@@ -389,6 +389,6 @@ async def test_an_initialize_that_works_at_last_makes_the_code_0() -> None:
     async with sidecar() as host:
         for wrong in ({"api_version": 99}, {"api_version": 1, "config": {"max_peers": 0}}):
             with pytest.raises(RpcError):
-                await host.call("initialize", **wrong)
+                await host.call("initialize", ephemeral=True, **wrong)
         await host.call("initialize", api_version=1, ephemeral=True, config=LOOPBACK)
         assert await close_stdin(host) == 0

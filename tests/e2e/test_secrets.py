@@ -69,13 +69,11 @@ async def test_no_secret_is_ever_logged(tmp_path: Path) -> None:
     async with sidecar(*arguments) as a, sidecar(*arguments) as b:
         await a.call("events.subscribe", types=["*"])
         await refused(a, "identity_corrupt", "initialize", api_version=1, data_dir=str(damaged))
+        start = {"api_version": 1, "ephemeral": True}
         await try_all(
             a,
-            ("initialize", {"api_version": 1, "secret_key_hex": known.key("a key too long") + "00"}),
-            (
-                "initialize",
-                {"api_version": 1, "config": {"bootstrap_peers": [known.key("a key as a peer") + "@"]}},
-            ),
+            ("initialize", start | {"secret_key_hex": known.key("a key too long") + "00"}),
+            ("initialize", start | {"config": {"bootstrap_peers": [known.key("a key as a peer") + "@"]}}),
         )
         await a.initialize(secret_key_hex=identity, data_dir=str(broken), config=config)
         await b.initialize(config=config)
