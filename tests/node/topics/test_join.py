@@ -208,11 +208,11 @@ def _isolated(join: JoinSupervisor, count: int = 20) -> float:
     """Let attempts fail until the backoff is long; return a moment within it."""
     join.add(peers(*range(1, count + 1)), START)
     _run(join, START, 1000)
-    while join.deadline - START < 1010:
-        join.on_deadline(join.deadline)
-    now = START + 1001
-    assert join.deadline > now
-    return now
+    while True:
+        join.on_deadline(now := join.deadline)
+        if join.next_attempt is not None:
+            assert join.deadline > now + 10
+            return now + 1
 
 
 def test_news_in_a_pause_are_tried_at_once_all_of_them(join: JoinSupervisor) -> None:
