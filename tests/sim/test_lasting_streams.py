@@ -1,11 +1,11 @@
 """An open stream outlasts outages and moves. The stories of `make town` have random ones."""
 
 from asyncio import sleep
+from itertools import permutations
 
 import pytest
 
 from kukuri_sidecar.node.peers.leases import IDLE_S
-from kukuri_sidecar.proto.quic.connection import PROBE_S
 from sim.town.stories import WAYS
 from sim.town.streams import FLOWS_S, OUTAGE_S, Stream, seconds_until
 from sim.town.town import in_town
@@ -48,6 +48,9 @@ async def test_a_stream_outlasts_outages_and_changes_of_address(town, side, rout
 
 @in_town
 async def test_both_directions_resume_together(town):
+    def has_one_delivered():
+        return any(one.got == other.sent for one, other in permutations(stream.ends))
+
     stream, _ = await opened(town, WAYS["no DHT"])
     router = stream.laptops[0].router
     for outage_s in (6, 7.3, 11.6, 13):
@@ -55,7 +58,8 @@ async def test_both_directions_resume_together(town):
         stream.write(100)
         await sleep(outage_s)
         router.is_up = True
-        assert await seconds_until(town, stream.has_delivered) <= PROBE_S + 0.6, outage_s
+        assert await seconds_until(town, has_one_delivered) <= FLOWS_S, outage_s
+        assert await seconds_until(town, stream.has_delivered) <= 0.3, outage_s
 
 
 @pytest.mark.parametrize(
