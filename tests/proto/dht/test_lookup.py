@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from kits.dht_kit import OWN, addr, info, key, target
+from kits.dht_kit import addr, info, key
 from kukuri_sidecar.proto.dht.distance import ID_BITS, key_of, node_id_of
 from kukuri_sidecar.proto.dht.lookup import (
     MAX_CANDIDATES,
@@ -325,7 +325,8 @@ def test_the_true_closest_are_found(dead: float, seed: int) -> None:
         known[k] += near[max(0, i - 20) : i + 20]
     wanted = rng.getrandbits(ID_BITS)
     lookup = walk(wanted=Target(node_id_of(wanted)))
-    for k in rng.sample(list(everybody), 16):
+    named = rng.sample(list(everybody), 16)
+    for k in named:
         lookup.add(infos[k])
     while not lookup.is_done:
         for candidate in ask(lookup):
@@ -334,9 +335,12 @@ def test_the_true_closest_are_found(dead: float, seed: int) -> None:
             if everybody[k]:
                 best = sorted(known[k], key=lambda other: other ^ wanted)[:8]
                 lookup.answered(candidate, candidate.info, [infos[other] for other in best])
+                named += best
             else:
                 lookup.failed(candidate)
     alive = sorted((k for k, lives in everybody.items() if lives), key=lambda k: k ^ wanted)
     found = [key_of(c.info.node_id) for c in lookup.closest(8) if c.info is not None]
-    assert found == alive[:8]
-    assert target("0") != OWN or lookup.questions < 80
+    # Dead nodes take places in the answers, so a live one behind the 8 nearest may never be named.
+    assert found == [k for k in alive if k in named][:8]
+    assert {k for k in sorted(everybody, key=lambda k: k ^ wanted)[:8] if everybody[k]} <= set(found)
+    assert lookup.questions < 80
