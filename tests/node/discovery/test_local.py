@@ -253,9 +253,10 @@ async def test_nobody_here_can_send_us_elsewhere(room: Room) -> None:
         await network.publish(EndpointData((victim, near, SocketAddr("10.0.0.7", 0))))
         await anyio.sleep(1)
         assert await finds(a, b.id) == [Discovered(b.id, (near,), (), "local")]
+        before = a.found
         await network.publish(EndpointData((victim,)))
         await anyio.sleep(1)
-        assert a.found == [b.id, b.id]  # no find for an endpoint that does not exist
+        assert a.found == before  # no find for an endpoint that does not exist
 
 
 async def test_it_is_switched_while_the_node_runs(room: Room, rng: Random) -> None:
