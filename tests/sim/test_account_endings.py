@@ -244,7 +244,7 @@ async def test_a_missing_group_returns_unless_its_log_is_gone_too(town, loss):
     _, laptop, notes, _ = await alone(town)
     await laptop.quit()
     if loss == "0.5.0":
-        laptop.program = town.laptop(program=released_program(released.SEVENTH)).program
+        laptop.program = released_program(released.SEVENTH)
         await (await laptop.start()).call("topic.leave", topic_id=notes)
         await laptop.quit()
         laptop.program = OURS
@@ -295,7 +295,7 @@ async def test_a_write_of_the_settings_looks_at_no_group(town, monkeypatch):
 async def test_a_device_on_0_6_0_reads_our_reports_and_keeps_our_sealed_keys(town):
     ada, laptop, notes, recovery = await alone(town)
     await laptop.quit()
-    laptop.program = town.laptop(program=released_program(released.EIGHTH)).program
+    laptop.program = released_program(released.EIGHTH)
     await laptop.start()
     await group(ada, "later")
     await shows(laptop, notes="in", later="in")

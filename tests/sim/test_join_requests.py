@@ -587,7 +587,7 @@ async def test_the_release_opens_the_profiles_of_an_applicant_and_an_admin(town)
         laptop.program = program
         await laptop.start()
 
-    old = (await start(town, program=released_program(released.TENTH))).program
+    old = released_program(released.TENTH)
     ada, eve, topic, link = await club(town)
     ours, fay = ada.program, await start(town)
     for one in (eve, fay):

@@ -439,7 +439,7 @@ async def test_each_string_works_only_in_its_place(town):
 async def test_0_5_0_opens_the_profile_and_keeps_the_account(town):
     ada, laptop, ben, club, _ = await family(town)
     await laptop.quit()
-    laptop.program = town.laptop(program=released_program(released.SEVENTH)).program
+    laptop.program = released_program(released.SEVENTH)
     node = (await laptop.start()).sidecar.node
     assert ([one.topic_id.hex() for one in node.topics.list(None)], node.opened.warnings) == ([club], ())
     assert await members(laptop, club, "standing") == "active"
