@@ -34,6 +34,16 @@ def test_a_story_keeps_its_times(number):
     assert any(one.took_s for one in story.meetings)
 
 
+@in_town
+async def test_a_laptop_that_works_offline_does_not_stop_the_look_ups_of_another(town):
+    ada = await town.laptop().start()
+    ben = await town.laptop().start()
+    await ada.call("node.set_offline", offline=True)
+    await ben.join(**town.new_room(), bootstrap=[f"{ada.id}@ada.test:4433"])
+    await sleep(1)
+    assert "ada.test" in ben.resolved
+
+
 @pytest.mark.parametrize("ways", ["no DHT", "relay only"])
 @pytest.mark.parametrize("form", ["invitation", "{}", "{}@ada.test:4433"])
 @in_town

@@ -13,8 +13,9 @@ import sqlite3
 import sys
 import tempfile
 from asyncio import sleep
+from collections import defaultdict
 from contextlib import asynccontextmanager, contextmanager, suppress
-from functools import cache
+from functools import cache, partial
 from importlib.metadata import entry_points
 from importlib.util import find_spec
 from ipaddress import ip_interface
@@ -111,6 +112,8 @@ def install(patch, town, program):
     errors, http, interfaces = map(program.module, ("errors", "net.http", "net.interfaces"))
     if has_own_line := find_spec(f"{program.package}.net.own_line"):
         patch.setattr(f"{program.package}.net.own_line._LINE", _PerProcess())
+    if find_spec(f"{program.package}.net.offline"):
+        _give_each_process_a_gate(patch, program.module("net.offline"))
 
     if program is OURS:
         for stand_in in (LocalListener, LocalSocket):
@@ -180,6 +183,17 @@ def install(patch, town, program):
         "node.discovery.pkarr_pace._PACES": _PerProcess(),
     }.items():
         patch.setattr(f"{program.package}.{name}", stand_in)
+
+
+def _give_each_process_a_gate(patch, offline):
+    """With one gate for all, a laptop that is switched offline would stop the look-ups of the others."""
+    gates = defaultdict(offline.Gate)
+
+    def forward(name, *arguments):
+        return getattr(gates[RUNNING.get()], name)(*arguments)
+
+    for name in ("open", "close", "passing"):
+        patch.setattr(offline.GATE, name, partial(forward, name))
 
 
 def install_shared(patch, town):
