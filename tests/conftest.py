@@ -14,7 +14,7 @@ import pytest_timeout
 from trio._core import _run as trio_run
 from trio.testing import MockClock
 
-from guards import layout, produced, summary
+from guards import layout, process_state, produced, summary
 from guards.loopback_guard import LoopbackGuard, guard_sidecars
 from kits import few_examples, parts, seeds, trio_runner
 from kits.needs import require
@@ -105,6 +105,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # before any fixture
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    process_state.reset()
     for mark in item.iter_markers("needs"):
         require(*mark.args)
     is_real = item.nodeid.startswith("tests/rpc/") and not item.get_closest_marker("forked_start")

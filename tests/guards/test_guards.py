@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+import os
 import socket
 from random import Random
 
@@ -10,6 +12,11 @@ import pytest
 from trio.testing import MockClock
 
 from guards.loopback_guard import NotLoopback, is_loopback
+from kukuri_sidecar.net import hosts, proxies
+from kukuri_sidecar.net.offline import GATE
+from kukuri_sidecar.net.system_proxy import from_registry
+from kukuri_sidecar.terminal.screen import console
+from kukuri_sidecar.wire.addr import SocketAddr
 
 UDP = (socket.AF_INET, socket.SOCK_DGRAM)
 
@@ -42,6 +49,23 @@ def test_the_loopback_itself_works() -> None:
         receiver.bind(("127.0.0.1", 0))
         sender.sendto(b"x", receiver.getsockname())
         assert receiver.recv(10) == b"x"
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("turn", ["first", "second"])
+async def test_a_test_does_not_inherit_what_the_program_set_for_the_process(turn: str) -> None:
+    logger = logging.getLogger("kukuri_sidecar")
+    with GATE.passing():
+        assert (hosts._fallback, hosts._last_answers, proxies._system) == ([], {}, None)
+    assert logger.level == logging.NOTSET
+    assert "UNICODE_VERSION" not in os.environ
+
+    await GATE.close()
+    hosts.use_fallback([SocketAddr("127.0.0.1", 9)])
+    hosts._ask_and_keep("localhost", socket.AF_UNSPEC)
+    proxies.use_system_proxy(from_registry({"ProxyEnable": 1, "ProxyServer": "127.0.0.1:9"}))
+    logger.setLevel(logging.DEBUG)
+    console()
 
 
 @pytest.mark.anyio

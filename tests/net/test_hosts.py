@@ -30,12 +30,6 @@ def resolver(monkeypatch: pytest.MonkeyPatch) -> Callable[[Answer], None]:
     return lambda answer: monkeypatch.setattr(hosts, "_getaddrinfo", answer)
 
 
-@pytest.fixture(autouse=True)
-def _fresh_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hosts, "_last_answers", {})
-    monkeypatch.setattr(hosts, "_fallback", [])
-
-
 def _answering(*addresses: str, after_s: float = 0.1) -> Answer:
     async def answer(*_: object) -> list[str]:
         await anyio.sleep(after_s)

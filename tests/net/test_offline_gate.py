@@ -10,8 +10,6 @@ from kukuri_sidecar.wire.addr import HostPort
 @pytest.mark.anyio
 async def test_the_systems_resolver_is_not_asked():
     await GATE.close()
-    try:
-        assert await resolve_host(HostPort("localhost", 1)) == ()
-    finally:
-        GATE.open()
+    assert await resolve_host(HostPort("localhost", 1)) == ()
+    GATE.open()
     assert await resolve_host(HostPort("localhost", 1))

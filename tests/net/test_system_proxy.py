@@ -2,7 +2,6 @@
 
 import pytest
 
-from kukuri_sidecar.net import proxies
 from kukuri_sidecar.net.proxies import proxy_for, unusable_settings, use_system_proxy
 from kukuri_sidecar.net.system_proxy import from_registry, from_scutil
 
@@ -34,11 +33,6 @@ SCUTIL = """<dictionary> {
   }
 }
 """
-
-
-@pytest.fixture(autouse=True)
-def forget_the_settings(monkeypatch):
-    monkeypatch.setattr(proxies, "_system", None)
 
 
 def windows(server="a:1", **values):

@@ -13,7 +13,6 @@ import msgspec
 import pytest
 
 from kukuri_sidecar.errors import InvalidConfig, StorageError
-from kukuri_sidecar.net.offline import GATE
 from kukuri_sidecar.node.config.field_types import leaves
 from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile
 from kukuri_sidecar.node.discovery.discovery import Recipe, Source
@@ -228,7 +227,6 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
         await node.topics.join(JoinRequest(TOPIC, None, (), None, None))
         yield node
         tasks.cancel_scope.cancel()
-    GATE.open()  # It belongs to the process, and a test may have switched the node offline.
 
 
 def test_every_field_is_proven() -> None:
