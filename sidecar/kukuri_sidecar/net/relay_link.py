@@ -12,6 +12,7 @@ from urllib.parse import urljoin
 import anyio
 
 from kukuri_sidecar.errors import DecodeError, RelayUnavailable
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded, connect
 from kukuri_sidecar.proto.core import Rng
@@ -81,8 +82,8 @@ class RelayLink:
         self._receive = receive
         self._changed = changed
         self._waiting: deque[tuple[bytes, float]] = deque(maxlen=MAX_WAITING)
-        self._work = anyio.Event()
-        self._hurry = anyio.Event()
+        self._work = Bell()
+        self._hurry = Bell()
         self._core = RelayClient(secret, rng, self.used_at)
         self._reading = anyio.CancelScope()
 
@@ -92,14 +93,14 @@ class RelayLink:
         if self.is_down:
             return False
         self._waiting.append((encode_datagram(peer, datagram), self.used_at))
-        self._work.set()
+        self._work.ring()
         return True
 
     def hurry(self) -> None:
         """Skip the reconnect backoff, unless the last attempt began less than a second ago."""
         if anyio.current_time() >= self._tried_at + LEAST_PAUSE_S:
             self.is_down = False
-            self._hurry.set()
+            self._hurry.ring()
 
     def check(self, *, is_quick: bool = False) -> None:
         """Ping the relay now, so that a connection which a network change has cut is replaced soon."""
@@ -126,10 +127,9 @@ class RelayLink:
                 _log.info("relay %s", self.error)
             self.is_served, self.is_down, self.local_ip = False, True, None
             self._waiting.clear()
-            self._hurry = anyio.Event()
+            self._hurry.clear()
             self._changed(self)
-            with anyio.move_on_after(core.pause_s(failures)):
-                await self._hurry.wait()
+            await self._hurry.wait(core.pause_s(failures))
 
     async def _live(self, core: RelayClient) -> NoReturn:
         async with AsyncExitStack() as stack:
@@ -208,7 +208,7 @@ class RelayLink:
                 case Served():
                     self.latency_s = None
                     self.is_served, self.is_down = True, False
-                    self._work.set()
+                    self._work.ring()
                     self._changed(self)
                 case Answered():
                     own_line().observe(effect.latency_s)
@@ -224,7 +224,6 @@ class RelayLink:
     async def _write(self, websocket: WebSocket, core: RelayClient) -> None:
         while True:
             await self._work.wait()
-            self._work = anyio.Event()
             if not core.is_served:
                 continue
             late = anyio.current_time() - own_line().patience_s(MAX_AGE_S, 2)

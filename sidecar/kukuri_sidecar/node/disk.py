@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from math import inf
 
 import anyio
 from anyio.abc import TaskStatus
 
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.service import Service, Signal
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.writer import Writer
@@ -29,7 +31,7 @@ class Disk(Service):
         self.at_stop: list[Save] = []
         self._due: dict[Save, None] = {}
         self._due_at = 0.0
-        self._wake = anyio.Event()
+        self._wake = Bell()
         self._bug: Exception | None = None
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -38,12 +40,12 @@ class Disk(Service):
         writer.on_bug = self._fail
         task_status.started()
         while True:
-            with anyio.move_on_after(CLOSE_S if writer.writing or writer.reading else None):
-                await self._wake.wait()
+            await self._wake.wait(CLOSE_S if writer.writing or writer.reading else inf)
             await anyio.sleep_until(self._due_at)
             if self._bug:
                 raise self._bug
-            due, self._due, self._wake = self._due, {}, anyio.Event()
+            self._wake.clear()
+            due, self._due = self._due, {}
             for save in due:  # One at a time, so that a commit waits for one checkpoint at most.
                 await anyio.lowlevel.checkpoint_if_cancelled()
                 await save()
@@ -68,9 +70,9 @@ class Disk(Service):
         if self.profile:
             if not self._due:
                 self._due_at = anyio.current_time() + CHECKPOINT_S
-                self._wake.set()
+                self._wake.ring()
             self._due[save] = None
 
     def _fail(self, bug: Exception) -> None:
         self._bug = bug
-        self._wake.set()
+        self._wake.ring()

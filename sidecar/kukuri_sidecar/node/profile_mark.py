@@ -16,6 +16,7 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.service import Service
 from kukuri_sidecar.node.storage.profile import FILE_MODE, LOCK_FILE, TEMPORARY_SUFFIX, Profile
 from kukuri_sidecar.node.storage.trouble import Trouble
@@ -39,17 +40,16 @@ class ProfileMark(Service):
         self._mark = b"%032x\n" % SystemRandom().getrandbits(128)
         self._is_written = False
         self._is_stopped = False
-        self._due = anyio.Event()
+        self._due = Bell()
         self._turn = anyio.Lock(fast_acquire=True)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Write the mark, and look at it every ``LOOK_S``."""
         await anyio.to_thread.run_sync(self._write)
-        self._timers.every(LOOK_S, lambda _: self._due.set())
+        self._timers.every(LOOK_S, lambda _: self._due.ring())
         task_status.started()
         while True:
             await self._due.wait()
-            self._due = anyio.Event()
             async with self._turn:
                 if self._is_stopped:  # After a change of identity, the mark is that of the next node.
                     return

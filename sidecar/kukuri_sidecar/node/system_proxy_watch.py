@@ -10,6 +10,7 @@ from anyio import to_thread
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.net import system_proxy
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.proxies import use_system_proxy
 from kukuri_sidecar.node.service import NetworkChange, Service
 
@@ -24,22 +25,20 @@ class SystemProxyWatch(Service):
     def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
         self._settings = system_proxy.SystemProxy({}, (), has_pac_file=False)
-        self._moved = anyio.Event()
+        self._moved = Bell()
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Read the settings, and again from time to time."""
         await self._look()
         task_status.started()
         while True:
-            with anyio.move_on_after(INTERVAL_S):
-                await self._moved.wait()
-            self._moved = anyio.Event()
+            await self._moved.wait(INTERVAL_S)
             await self._look()
 
     def network_changed(self, change: NetworkChange) -> None:
         """Read the settings at once, as each network can have its own."""
         if change & NetworkChange.MOVED:
-            self._moved.set()
+            self._moved.ring()
 
     async def _look(self) -> None:
         try:

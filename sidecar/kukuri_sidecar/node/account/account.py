@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.errors import IdentityMismatch, ModeMismatch, NotPermitted, SidecarError, StorageError
 from kukuri_sidecar.events import AccountChangedEvent, Event, StateChangedEvent, StateSyncedEvent
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.account.completeness import CATCHING_UP, Completeness
 from kukuri_sidecar.node.account.driver import NodeDriver
 from kukuri_sidecar.node.account.entering import read_secret, refusal
@@ -126,7 +127,7 @@ class Account:
         self._driver = driver = NodeDriver(groups, home, own_ticket)
         self._rules = core.Account(driver, driver.home.group, driver.ledger)
         self.store = Store(driver.state, self._rules.require_writer)
-        self._working, self._woken = anyio.Lock(), anyio.Event()
+        self._working, self._woken = anyio.Lock(), Bell()
         self.completeness = Completeness(driver, files)
         self._giving, self._fetching = Giving(driver, self._checked, files, tasks), anyio.Lock()
         self._enrolment, self._is_enrolling, self._is_offered = enrolment, False, False
@@ -147,12 +148,12 @@ class Account:
         """Work after each change, and ever more rarely while something is missing."""
         retry_s = FIRST_RETRY_S
         while not self._is_closed:
-            self._woken, is_waiting = anyio.Event(), True
+            self._woken.clear()
+            is_waiting = True
             with suppress(SidecarError):  # ``describe`` shows it.
                 is_waiting = await self._work()
-            with anyio.move_on_after(retry_s if is_waiting else inf):
-                await self._woken.wait()
-            retry_s = FIRST_RETRY_S if self._woken.is_set() else min(2 * retry_s, LAST_RETRY_S)
+            is_woken = await self._woken.wait(retry_s if is_waiting else inf)
+            retry_s = FIRST_RETRY_S if is_woken else min(2 * retry_s, LAST_RETRY_S)
             await anyio.sleep(GATHER_S)
 
     def close(self) -> None:
@@ -171,7 +172,7 @@ class Account:
 
     def wake(self) -> None:
         """Have the rules look at everything again."""
-        self._woken.set()
+        self._woken.ring()
 
     def heard(self, event: Event) -> None:
         """Take an event of the home. The host gets only those of its settings."""

@@ -26,6 +26,7 @@ from kukuri_sidecar.errors import (
     UdpBlocked,
     UnknownBlob,
 )
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.blobs.channels import Channels, Line
 from kukuri_sidecar.node.blobs.failures import failure_of
 from kukuri_sidecar.node.blobs.providers import MAX_PROVIDERS, Providers
@@ -70,7 +71,7 @@ class Search:
         self._closes: Counter[EndpointId] = Counter()
         self._to_ask: dict[EndpointId, None] = {}  # the next one last
         self._asking: dict[EndpointId, tuple[anyio.CancelScope, Line]] = {}
-        self._changed = anyio.Event()
+        self._changed = Bell()
         self._next_at = -inf
         self._pause_s = FIRST_ROUND_S
 
@@ -111,7 +112,7 @@ class Search:
                 self._asking[peer][0].cancel()  # It may be dialled at an old address.
             self._to_ask.pop(peer, None)
             self._to_ask[peer], self._next_at = None, -inf
-        self._changed.set()
+        self._changed.ring()
 
     async def find(self) -> Found | None:
         """Return the first provider that proves the size, and that size; None if the search has ended."""
@@ -217,9 +218,7 @@ class Search:
                     self._next_at = now + HEAD_START_S
                     tasks.start_soon(self._ask, peer, found)
                     continue
-                self._changed = anyio.Event()
-                with anyio.CancelScope(deadline=until if peer is None else min(until, self._next_at)):
-                    await self._changed.wait()
+                await self._changed.next(deadline=until if peer is None else min(until, self._next_at))
             tasks.cancel_scope.cancel()
         return found[0] if found else None
 
@@ -245,7 +244,7 @@ class Search:
         finally:
             del self._asking[peer]
             self._next_at = -inf
-            self._changed.set()
+            self._changed.ring()
 
     async def _reach(self, peer: EndpointId) -> None:
         """Connect to a provider, and wait for the return of an awaited one that is away."""
@@ -270,9 +269,7 @@ class Search:
 
     async def _pause(self, seconds: float) -> None:
         self.providers.require_topic()
-        self._changed = anyio.Event()
-        with anyio.move_on_after(seconds):
-            await self._changed.wait()
+        await self._changed.next(seconds)
         self.providers.require_topic()
 
     def _lose(self, peer: EndpointId) -> None:

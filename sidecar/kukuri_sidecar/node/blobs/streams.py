@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import anyio
 
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
 from kukuri_sidecar.node.peers.bandwidth import SLICE_S, Bandwidth
 from kukuri_sidecar.wire.blob_request import FORBIDDEN
@@ -33,7 +34,7 @@ class Stream:
         self._unread: list[bytes] = []
         self._turn_at: float | None = None
         self._broken: StreamBroken | None = None
-        self._changed = anyio.Event()
+        self._changed = Bell()
 
     @property
     def is_read(self) -> bool:
@@ -101,13 +102,12 @@ class Stream:
 
     def wake(self) -> None:
         """Let a waiting task look again."""
-        self._changed.set()
+        self._changed.ring()
 
     async def _wait(self) -> None:
         if self._broken:
             raise self._broken
-        self._changed = anyio.Event()
-        await self._changed.wait()
+        await self._changed.next()
 
 
 class Channel:

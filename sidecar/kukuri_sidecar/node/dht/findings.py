@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TypeAlias
 
-import anyio
-
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.proto.dht.events import ItemFound, LookupFinished, PeersFound, ValueFound
 
 # Maximum number of unread lookup results per queue. A full queue drops its oldest result, because most
@@ -28,7 +27,7 @@ class Findings:
         self._left = lookups
         self._finds: deque[Find] = deque(maxlen=MAX_FINDS_WAITING)
         self._ends: deque[LookupFinished] = deque()
-        self._news = anyio.Event()
+        self._news = Bell()
 
     def add(self, finding: Finding) -> None:
         """Queue a lookup result or a LookupFinished. Never blocks."""
@@ -36,7 +35,7 @@ class Findings:
             self._ends.append(finding)
         else:
             self._finds.append(finding)
-        self._news.set()
+        self._news.ring()
 
     def __aiter__(self) -> Findings:
         return self
@@ -50,5 +49,4 @@ class Findings:
                 return self._ends.popleft()
             if not self._left:
                 raise StopAsyncIteration
-            self._news = anyio.Event()
-            await self._news.wait()
+            await self._news.next()

@@ -9,6 +9,7 @@ import anyio
 
 from kukuri_sidecar.errors import NoAddresses, Offline
 from kukuri_sidecar.events import Emit
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.interfaces import Link, links
 from kukuri_sidecar.net.multicast import Multicast
 from kukuri_sidecar.node.discovery.local_topics import LocalTopics
@@ -73,7 +74,7 @@ class LocalNetwork:
         self._reached = 0  # Counts the network interfaces on which the last datagram was sent.
         self._is_deaf = False  # True from a send until anything arrives, normally our own copy.
         self._is_running = anyio.Event()
-        self._news = anyio.Event()
+        self._news = Bell()
 
     @property
     def name(self) -> str:
@@ -125,9 +126,7 @@ class LocalNetwork:
             if record is not None and record != last:
                 last = record
                 yield self._discovered(record)
-            with anyio.CancelScope(deadline=until) as waiting:
-                await self._news.wait()
-            if waiting.cancelled_caught:
+            if not await self._news.next(deadline=until):
                 return
 
     async def publish(self, data: EndpointData) -> int:
@@ -231,8 +230,7 @@ class LocalNetwork:
         if not discovered.addresses or not is_valid_endpoint_id(record.endpoint_id):
             return
         self._tally.answered(self.name, anyio.current_time())
-        self._news.set()
-        self._news = anyio.Event()
+        self._news.ring()
         self._emit(found_event(discovered))
         self._nearby.found(discovered, record.topic_tags)
 

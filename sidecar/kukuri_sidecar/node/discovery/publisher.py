@@ -24,6 +24,7 @@ from kukuri_sidecar.errors import (
     SidecarError,
 )
 from kukuri_sidecar.events import Emit, PublishedEvent
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.own_line import LOOKUP_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.discovery.provider import Policy, Sink, disclosure_of, policy_of
@@ -126,7 +127,7 @@ class RecordPublisher:
         self._failures = 0
         self._is_sending = False
         self._due = inf
-        self._earlier = anyio.Event()
+        self._earlier = Bell()
         self._asked: list[anyio.Event] = []
         self._last: Publication | None = None
 
@@ -149,9 +150,7 @@ class RecordPublisher:
         """Publish our address record at each scheduled time, until cancelled."""
         while True:
             while anyio.current_time() < self._due:
-                self._earlier = anyio.Event()
-                with anyio.CancelScope(deadline=self._due):
-                    await self._earlier.wait()
+                await self._earlier.next(deadline=self._due)
             asked, self._asked = self._asked, []
             self._due, self._is_sending = inf, True
             self._last = await self._publish()
@@ -210,7 +209,7 @@ class RecordPublisher:
     def _advance(self, due: float) -> None:
         if due < self._due:
             self._due = due
-            self._earlier.set()
+            self._earlier.ring()
 
     def _pause_s(self) -> float:
         return self._publishing.interval_s * (SOONEST + (LATEST - SOONEST) * self._rng.random())

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 import anyio
 from anyio.abc import TaskStatus
 
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
 from kukuri_sidecar.node.discovery.race import Race
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
@@ -23,13 +24,13 @@ class Rechecks(Service):
         self._rng = context.rng
         self._discovery = discovery
         self._names: tuple[str, ...] = ()
-        self._due = anyio.Event()
+        self._due = Bell()
 
     def failing(self, names: Iterable[str]) -> None:
         """Note which sources fail now."""
         self._names = tuple(names)
         if self._names:
-            self._due.set()
+            self._due.ring()
 
     def network_changed(self, change: NetworkChange) -> None:
         """Forget which servers answered in the previous network."""
@@ -43,7 +44,7 @@ class Rechecks(Service):
         while True:
             await self._due.wait()
             await anyio.sleep(PAUSE_S)
-            self._due = anyio.Event()
+            self._due.clear()
             if "local" in self._names and (local := self._discovery.local_network):
                 local.network_changed()
             sources = (self._discovery.provider(name) for name in self._names if name != "local")

@@ -7,6 +7,7 @@ from typing import Any, TypeVar, cast
 
 import anyio
 
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.history.turns import Turns
 from kukuri_sidecar.node.replication.local_copy import LocalCopy
 
@@ -47,6 +48,7 @@ class Background:
         self._copy, self._timer_queue = copy, copy.topic.context.timer_queue
         self._steps: Steps[object] | None = None
         self._then: Callable[[Any], None] | None = None
+        self._stepped = Bell()
 
     @property
     def is_busy(self) -> bool:
@@ -64,6 +66,10 @@ class Background:
             self._steps, self._then = steps, then
             self.wake()
 
+    async def finish(self) -> None:
+        """Wait until the work is done, or rests as the disk has failed."""
+        await self._stepped.until(lambda: not (self.is_busy and self.can_work))
+
     def wake(self) -> None:
         """Cut the present pause short."""
         self._book(0.0)
@@ -72,10 +78,12 @@ class Background:
         """Drop the work."""
         self._steps = self._then = None
         self._timer_queue.cancel(self)
+        self._stepped.ring()
 
     def step(self) -> None:
         """Take the next step now. The work itself must not call this."""
         steps, then = self._steps, self._then
+        self._stepped.ring()
         if steps is None or self._copy.is_closed:
             self.stop()
             return

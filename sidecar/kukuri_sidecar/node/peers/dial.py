@@ -13,6 +13,7 @@ import anyio
 from anyio.abc import TaskGroup
 
 from kukuri_sidecar.errors import DialTimeout, DnsFailure, LimitReached, NoAddresses, SidecarError
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.hosts import resolve_host
 from kukuri_sidecar.net.quic import Connection, ConnectionUser, QuicEndpoint
 from kukuri_sidecar.node.peers.dial_rate_limit import HANDSHAKES_PER_MINUTE, DialRateLimit
@@ -75,7 +76,7 @@ class Dial:
         # Key: an address that we are dialling now. Value: the monotonic time when we started dialling it.
         self._joined: dict[SocketAddr, float] = {}
         self._idle = anyio.Event()  # This event is set once every address known so far has been tried.
-        self._news = anyio.Event()
+        self._news = Bell()
 
     async def run(
         self,
@@ -173,7 +174,7 @@ class Dial:
 
     def _end_source(self) -> None:
         self._sources -= 1
-        self._tell()
+        self._news.ring()
 
     def _offer(self, addresses: Iterable[SocketAddr]) -> None:
         for address in addresses:
@@ -184,11 +185,7 @@ class Dial:
                 self._joined[address] = anyio.current_time()
             else:
                 self._waiting.append(address)
-                self._tell()
-
-    def _tell(self) -> None:
-        self._news.set()
-        self._news = anyio.Event()
+                self._news.ring()
 
     async def _connect(
         self,
@@ -227,7 +224,7 @@ class Dial:
                     self._joined = {}
             elif self._sources:
                 self._idle.set()
-                await self._news.wait()
+                await self._news.next()
             else:
                 raise failure or self._nowhere()
         return None

@@ -10,6 +10,7 @@ from math import ceil, inf
 import anyio
 
 from kukuri_sidecar.errors import LimitReached
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import most_connections, most_extra_places
@@ -61,7 +62,7 @@ class EvictionPolicy:
         self._links = links
         self._connections = connections
         self._reputation = reputation
-        self._crowded = anyio.Event()
+        self._crowded = Bell()
         self._warnings = BucketPerKey(1 / WARNING_PAUSE_S, 1, most=2)
 
     @property
@@ -143,7 +144,7 @@ class EvictionPolicy:
                 del present[leaving]
         present.setdefault(peer, []).append(connection)
         if len(present) >= self.shares.places:
-            self._crowded.set()
+            self._crowded.ring()
         if (extra := self._one_too_many(present, connection)) and extra is not connection:
             extra.close(0, "making room")
         return extra is not connection
@@ -169,7 +170,7 @@ class EvictionPolicy:
                     break
                 if leaving := choose_eviction(guests, most, anyio.current_time(), for_us=False):
                     self.expel(leaving, "making room")
-            self._crowded = anyio.Event()
+            self._crowded.clear()
 
     def expel(self, endpoint_id: EndpointId, why: str) -> None:
         """Close the peer's connections of all protocols."""

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import anyio
 
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.bandwidth import Bandwidth
@@ -43,7 +44,7 @@ class Links:
         self._lost = lost
         self._links: dict[Connection, Link] = {}
         self._turns = SendTurns(self.bandwidth, context.timer_queue)
-        self._progress = anyio.Event()  # This is set when a peer acknowledges data or a link closes.
+        self._progress = Bell()  # It rings when a peer acknowledges data or a link closes.
 
     def serve(self, header: TopicId | None, handler: StreamHandler) -> None:
         """Pass the streams that begin with ``header`` to ``handler``; None stands for all other headers."""
@@ -97,8 +98,7 @@ class Links:
     async def wait_acknowledged(self) -> None:
         """Wait until all connected peers have acknowledged all our data. There is no timeout."""
         while any(link.backlog_bytes and link is self.get(link.peer) for link in self._links.values()):
-            self._progress = anyio.Event()
-            await self._progress.wait()
+            await self._progress.next()
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the highest usage of each per-peer limit, as limit name -> (used, maximum)."""
@@ -177,13 +177,13 @@ class Links:
 
     def link_progressed(self, link: Link) -> None:
         """Close the connection if we have ended our streams and the peer has acknowledged all data."""
-        self._progress.set()
+        self._progress.ring()
         if link.is_finishing and link is self.get(link.peer) and not link.connection.backlog():
             link.connection.close(0, CLOSE_GOODBYE)
 
     def link_closed(self, link: Link, reason: ConnectionLost) -> None:
         """Remove a closed link, and tell the pool and the protocols."""
-        self._progress.set()
+        self._progress.ring()
         was_written = link is self.get(link.peer)
         self._lost(link.connection, reason)
         del self._links[link.connection]

@@ -8,6 +8,7 @@ from math import inf
 import anyio
 from msgspec import Struct
 
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.quic import Connection, QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import keep_alive_s
@@ -66,7 +67,7 @@ class PathUpgrades:
         self._dial_directly = dial_directly
         self._rng = rng
         self._searches: dict[EndpointId, _Search] = {}
-        self._has_relayed = anyio.Event()
+        self._has_relayed = Bell()
 
     def configure(self, config: Config) -> None:
         """Store the new configuration and re-evaluate the path of every open connection."""
@@ -86,7 +87,7 @@ class PathUpgrades:
     def established(self, connection: Connection) -> None:
         """Start the periodic search for a better path if the peer is reachable through a relay."""
         if self._has_relay(connection.peer, [connection]):
-            self._has_relayed.set()
+            self._has_relayed.ring()
         if connection.path == "relay" and not connection.inbound:
             self.upgrade(connection.peer)
 
@@ -94,7 +95,6 @@ class PathUpgrades:
         """Periodically probe for better paths until cancelled."""
         while True:
             await self._has_relayed.wait()
-            self._has_relayed = anyio.Event()
             connected = self._by_peer()
             self._searches = {peer: one for peer, one in self._searches.items() if peer in connected}
             for endpoint_id, connections in connected.items():
@@ -124,7 +124,7 @@ class PathUpgrades:
         mode, now = self._config.relay.mode, anyio.current_time()
         if mode in ("disabled", "only") or not self._has_relay(endpoint_id, connections):
             return
-        self._has_relayed.set()
+        self._has_relayed.ring()
         wanted = "relay" if mode == "prefer" else "direct"
         working = [one for one in connections if self._works(one, now)]
         # Only the side that dialled can migrate (RFC 9000 section 9), and ``StallRecovery`` has stalled ones.

@@ -12,6 +12,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from msgspec.structs import astuple
 
 from kukuri_sidecar.errors import DecodeError, StorageError
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.peers.address_book import (
@@ -429,19 +430,17 @@ class Keeper:
         self._bans = bans
         self._hints = hints
         self._lock = anyio.Lock()
-        self._hurried = anyio.Event()
+        self._hurried = Bell()
 
     async def run(self) -> None:
         """Save periodically until cancelled."""
         while True:
-            with anyio.move_on_after(SAVE_INTERVAL_S):
-                await self._hurried.wait()
-            self._hurried = anyio.Event()
+            await self._hurried.wait(SAVE_INTERVAL_S)
             await self.save()
 
     def hurry(self) -> None:
         """Have the next periodic save happen now."""
-        self._hurried.set()
+        self._hurried.ring()
 
     async def save(self) -> None:
         """Write the files whose content has changed."""

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from kukuri_sidecar.common_types import ProviderKind
 from kukuri_sidecar.errors import DialTimeout, InvalidParams, InvalidPeer, LimitReached, Offline, SidecarError
 from kukuri_sidecar.events import ProviderRequestEvent
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.service import Service, Signal
 from kukuri_sidecar.wire.addr import PeerHint, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -53,7 +54,7 @@ class _Round(Struct):
     # Responses that were not read yet. MAX_ANSWERS limits how many each discovery provider can add.
     answers: deque[ProviderAnswer] = field(default_factory=deque)
     open: int = 0
-    news: anyio.Event = field(default_factory=anyio.Event)
+    news: Bell = field(default_factory=Bell)
 
 
 class _ProviderCall(Struct):
@@ -222,9 +223,7 @@ class ProviderRegistry(Service):
                     yield current.answers.popleft()
                 if not current.open:
                     return
-                current.news = anyio.Event()
-                with anyio.CancelScope(deadline=until):
-                    await current.news.wait()
+                await current.news.next(deadline=until)
                 if anyio.current_time() >= until:
                     for call in calls:
                         self._end(call, DialTimeout(f"{call.asked.provider} does not answer", tried=[]))
@@ -261,7 +260,7 @@ class ProviderRegistry(Service):
             del self._pending[call.asked.request_id]
             call.round.open -= 1
         call.round.answers.append(answer)
-        call.round.news.set()
+        call.round.news.ring()
 
     def _of(self, name: str) -> list[_ProviderCall]:
         return [call for call in self._pending.values() if call.asked.provider == name]

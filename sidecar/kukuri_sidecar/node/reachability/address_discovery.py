@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 import anyio
 from anyio.abc import TaskStatus
 
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.hosts import resolve_host
 from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.net.quic import QuicEndpoint
@@ -40,13 +41,13 @@ class AddressDiscovery(Service):
         self._endpoint = endpoint
         self._home = home
         self._local = local
-        self._wanted = anyio.Event()
+        self._wanted = Bell()
         self._next_at = -inf
 
     def refresh(self) -> None:
         """Ask again, unless the last answer is still fresh."""
         if anyio.current_time() >= self._next_at:
-            self._wanted.set()
+            self._wanted.ring()
 
     def configure(self, config: Config) -> None:
         """Ask if the new configuration needs it, as when the DHT is switched off."""
@@ -55,21 +56,21 @@ class AddressDiscovery(Service):
     def network_changed(self, change: NetworkChange) -> None:
         """Ask again, because the last answer was for another network, relay or port."""
         if change & _NEWS:
-            self._wanted.set()
+            self._wanted.ring()
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Ask whenever that is wanted, until cancelled."""
         task_status.started()
         while True:
             await self._wanted.wait()
-            self._wanted, self._next_at = anyio.Event(), inf
+            self._next_at = inf
             seen: list[SocketAddr] = []
             relays = await self._relays()
             async with anyio.create_task_group() as tasks:
                 for relay, name in relays:
                     tasks.start_soon(self._ask, relay, name, seen)
             self._next_at = anyio.current_time() + (SILENT_S if relays and not seen else FRESH_S)
-            if not self._wanted.is_set():  # Otherwise the network has changed meanwhile.
+            if not self._wanted.is_rung:  # Otherwise the network has changed meanwhile.
                 self._local.seen_by_relay = tuple(sorted(seen))
                 self._local.check()
 

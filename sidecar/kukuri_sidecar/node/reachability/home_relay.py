@@ -8,6 +8,7 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import RelayUnavailable
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.config.fields import PUBLIC_RELAYS, Config
 from kukuri_sidecar.node.config.public_servers import home_relays
@@ -34,7 +35,7 @@ class HomeRelay(Service):
         self._network_changed = context.network_changed
         self._urls = home_relays(context.config)
         self._has_failed = not self._urls  # True once no candidate is left, until we choose again.
-        self._news = anyio.Event()
+        self._news = Bell()
         self._must_reselect = False  # True if relay selection must restart. ``reselect`` sets this flag.
         transport.relay_changed.connect(self.tell)
 
@@ -64,13 +65,11 @@ class HomeRelay(Service):
 
     async def chosen(self) -> None:
         """Wait until we have a home relay or know that there is none."""
-        while self.is_choosing:
-            await self._news.wait()
+        await self._news.until(lambda: not self.is_choosing)
 
     def tell(self) -> None:
         """Wake the tasks that are waiting for the state of a relay connection to change."""
-        news, self._news = self._news, anyio.Event()
-        news.set()
+        self._news.ring()
 
     def facts(self) -> RelayFacts:
         """Return the state of the connections to the configured relays, for the health check."""
@@ -85,7 +84,7 @@ class HomeRelay(Service):
         """
         link = self._paths.link(url)
         while link and not (self._is_measured(url) or link.is_down):
-            await self._news.wait()
+            await self._news.next()
             link = self._paths.link_in_use(link.key)  # A network change may have replaced it.
         if link is None:
             return RelayUnavailable(f"{url}: too many relays", url=url, reason="too many relays")
@@ -140,8 +139,7 @@ class HomeRelay(Service):
 
     async def _until(self, is_true: Callable[[], bool]) -> None:
         """Wait until ``is_true()`` holds or a new relay selection is requested."""
-        while not (is_true() or self._must_reselect):
-            await self._news.wait()
+        await self._news.until(lambda: is_true() or self._must_reselect)
 
     def _move(self, url: str | None) -> None:
         if url != self.url:

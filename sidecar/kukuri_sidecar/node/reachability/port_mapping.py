@@ -19,6 +19,7 @@ from contextlib import suppress
 import anyio
 from anyio.abc import TaskStatus
 
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.gateway import find_gateway
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.net.udp import MAX_DATAGRAM_BYTES
@@ -53,7 +54,7 @@ class PortMapping(Service):
         self._local = local
         self._rng = context.rng
         self._is_asking = self._is_stopping = False
-        self._news = anyio.Event()
+        self._news = Bell()
         self._released = anyio.Event()
         # This callback passes router announcements to the latest ``PortLease``. It is a no-op until a lease
         # exists.
@@ -65,12 +66,12 @@ class PortMapping(Service):
         """Enable or disable port mapping. Disabling it releases the current lease."""
         if config.net.port_mapping is not self.is_on:
             self.is_on = config.net.port_mapping
-            self._news.set()
+            self._news.ring()
 
     def network_changed(self, change: NetworkChange) -> None:
         """Map the port again when the router or our port may have changed."""
         if change & (NetworkChange.MOVED | NetworkChange.REBOUND):
-            self._news.set()
+            self._news.ring()
 
     async def fall_silent(self) -> None:
         """Wait until the router has been told to release the port."""
@@ -80,7 +81,7 @@ class PortMapping(Service):
     async def stop(self, deadline: float) -> None:
         """Trigger the release of the port mapping, without waiting for it to finish."""
         self.is_on, self._is_stopping = False, True
-        self._news.set()
+        self._news.ring()
 
     def observable(self) -> tuple[str, ...]:
         """Describe, for the privacy report, what port mapping reveals to the router and the LAN."""
@@ -91,7 +92,8 @@ class PortMapping(Service):
         """Keep the port mapped until cancelled."""
         task_status.started()
         while True:
-            self._news, self._released = anyio.Event(), anyio.Event()
+            self._news.clear()
+            self._released = anyio.Event()
             target = self._mapping_target() if self.is_on else None
             self._is_asking = target is not None
             async with anyio.create_task_group() as life:

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable
+from math import inf
 
 import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import InvalidConfig
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.service import Service
 from kukuri_sidecar.proto.core import Rng
@@ -31,23 +33,20 @@ class PortRotation(Service):
         self._hours = config.net.port_hours
         self._rng = rng
         self._change_port = change_port
-        self._has_changed = anyio.Event()
+        self._has_changed = Bell()
 
     def configure(self, config: Config) -> None:
         """Restart the rotation timer if the configured interval has changed."""
         if config.net.port_hours != self._hours:
             self._hours = config.net.port_hours
-            self._has_changed.set()
+            self._has_changed.ring()
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Change the port periodically until cancelled."""
         task_status.started()
         while True:
-            self._has_changed = anyio.Event()
             spread = 1 - SPREAD + 2 * SPREAD * self._rng.random()
-            with anyio.move_on_after(spread * HOUR_S * self._hours if self._hours else None) as waiting:
-                await self._has_changed.wait()
-            if not waiting.cancelled_caught:
+            if await self._has_changed.next(spread * HOUR_S * self._hours if self._hours else inf):
                 continue
             try:
                 await self._change_port()

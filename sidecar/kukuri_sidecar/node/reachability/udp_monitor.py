@@ -9,6 +9,7 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import DialTimeout, SidecarError, UdpBlocked
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.discovery import Discovery
@@ -40,7 +41,7 @@ class UdpMonitor(Service):
         self._was_blocked = False  # Set when a block is found or suspected, and cleared when UDP works again.
         self._dials, self._dialled_at = 0, -inf
         self._asking_s = 0.0  # How long the last answer to an HTTP probe took.
-        self._wants_answer = anyio.Event()
+        self._wants_answer = Bell()
         self._counts = (0, 0, 0, 0)
 
     @property
@@ -84,7 +85,7 @@ class UdpMonitor(Service):
         if Wish.ASK_HOSTS in wish:
             self._dht.probe_udp()
         if Wish.ASK_SERVER in wish:
-            self._wants_answer.set()
+            self._wants_answer.ring()
         if detector.is_in_doubt:
             self._context.timer_queue.set(self, now + LOOK_S, self.look)
         if detector.udp is not before:
@@ -108,7 +109,6 @@ class UdpMonitor(Service):
         task_status.started()
         while True:
             await self._wants_answer.wait()
-            self._wants_answer = anyio.Event()
             pkarr = self._discovery.provider("pkarr")
             if pkarr is None:
                 # With pkarr disabled we have no HTTP server to probe. Traffic from iroh relays can still show

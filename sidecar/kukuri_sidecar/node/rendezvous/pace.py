@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 import anyio
 
+from kukuri_sidecar.net.bell import Bell
+
 UNPACED_TOPICS = 4  # Ours: this many fit into the table at once.
 # A round of look-ups may start below this many entries. The rest of the table is for the rounds under way,
 # for the latest join, and for connections.
@@ -48,15 +50,13 @@ class Turns:
         self.load = load
         self.joins = 0
         self._waiting: dict[anyio.Event, _Waiter] = {}
-        self._news: anyio.Event | None = None
+        self._news = Bell()
 
     async def run(self) -> None:
         """Give out the turns until cancelled."""
         given_at = -inf
         while True:
-            while not self._waiting:
-                self._news = anyio.Event()
-                await self._news.wait()
+            await self._news.until(lambda: self._waiting)
             now = anyio.current_time()
             is_overdue = now >= given_at + max(CYCLE_S / max(self.topics(), 1), 1 / ROUNDS_PER_S)
             if turn := self._choose(now, is_overdue):
@@ -69,8 +69,7 @@ class Turns:
         """Wait until ``run`` gives the topic a turn."""
         turn = anyio.Event()
         self._waiting[turn] = _Waiter(pace, is_urgent)
-        if self._news:
-            self._news.set()
+        self._news.ring()
         try:
             await turn.wait()
         finally:

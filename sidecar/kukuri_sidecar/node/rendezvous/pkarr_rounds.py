@@ -13,6 +13,7 @@ from anyio.abc import TaskGroup
 
 from kukuri_sidecar.errors import DecodeError, RateLimited, SidecarError
 from kukuri_sidecar.events import PeerFoundEvent
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.discovery.pkarr import RelayClient
 from kukuri_sidecar.node.discovery.pkarr_pace import pace_of
@@ -90,7 +91,7 @@ class RelayRounds:
         self._puts = _Budget(PUTS_PER_HOUR, PUTS_BURST, PUTS_RESERVE)
         self._put_at = self._down_until = -inf
         self._failures = 0
-        self._news = anyio.Event()
+        self._news = Bell()
 
     def add(self, search: TopicSearch, delay_s: float) -> None:
         """Read the topic's roster after ``delay_s``, unless we follow it already."""
@@ -100,7 +101,7 @@ class RelayRounds:
             first_at = anyio.current_time() + delay_s
             self._rosters[search.topic_id] = PkarrRoster(search, self._context.rng, first_at)
             self._down_until = min(self._down_until, first_at)
-            self._news.set()
+            self._news.ring()
 
     def remove(self, topic_id: TopicId) -> None:
         """Stop following the topic's roster."""
@@ -110,7 +111,7 @@ class RelayRounds:
         """Read the roster again if it may have led to the topic through this peer."""
         if roster := self._rosters.get(topic_id):
             roster.neighbor_down(peer, anyio.current_time())
-            self._news.set()
+            self._news.ring()
 
     def relay_changed(self) -> None:
         """Read all rosters again, as our entries name our home relay."""
@@ -119,7 +120,7 @@ class RelayRounds:
             self._failures, self._down_until = 0, -inf
         for roster in self._rosters.values():
             roster.read_soon(now if self._home.url else now + ALONE_S)
-        self._news.set()
+        self._news.ring()
 
     def progress(self, topic_id: TopicId) -> Progress | None:
         """Return what the relay has shown of the topic, if we follow it."""
@@ -156,9 +157,7 @@ class RelayRounds:
                     if roster:
                         await self._visit(client, roster, calls, may_write=may_write)
                     else:
-                        self._news = anyio.Event()
-                        with anyio.CancelScope(deadline=next_at):
-                            await self._news.wait()
+                        await self._news.next(deadline=next_at)
                     await anyio.sleep(VISIT_GAP_S)
         finally:
             with anyio.CancelScope(shield=True):

@@ -17,6 +17,7 @@ from math import inf
 import anyio
 
 from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
@@ -83,7 +84,7 @@ class Roster:
         self._failures = 0
         self.has_written = False
         self._last_neighbors: set[EndpointId] = set()
-        self._news = anyio.Event()
+        self._news = Bell()
 
     def unanswered(self, is_new: bool) -> None:
         """Handle a dial timeout by scheduling a read of the topic's member list in the DHT.
@@ -103,7 +104,7 @@ class Roster:
 
     def wake(self) -> None:
         """Wake the background loop, which reads or republishes the topic's member list if that is due."""
-        self._news.set()
+        self._news.ring()
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
         """Keep our id in the topic's member list in the DHT, and yield the other members' ids.
@@ -115,9 +116,7 @@ class Roster:
             now = anyio.current_time()
             due_at = min(self._read_at(now), *self._renewals().values(), now + KEY_CHECK_S)
             if now < due_at:
-                self._news = anyio.Event()
-                with anyio.CancelScope(deadline=due_at):
-                    await self._news.wait()
+                await self._news.next(deadline=due_at)
                 continue
             await self._pace.turn(lambda: self._is_read_wanted)
             now = anyio.current_time()

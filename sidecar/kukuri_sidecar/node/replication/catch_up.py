@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from math import inf
 
-import anyio
-
 from kukuri_sidecar.events import Emit, TopicSyncedEvent, TopicSyncingEvent
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.proto.history.exchange import Synced
 
 PROGRESS_S = 0.25
@@ -25,7 +24,7 @@ class CatchUp:
         self._reported: Synced | None = None
         self._fetched = 0
         self._progress_at = -inf
-        self._ended = anyio.Event()
+        self._ended = Bell()
 
     def fetched(self, count: int, expected: int, now: float) -> None:
         """Count new entries; ``expected`` more are to come."""
@@ -50,10 +49,8 @@ class CatchUp:
 
     def release(self) -> None:
         """End the calls of ``changed``."""
-        if self._ended.statistics().tasks_waiting:
-            self._ended.set()
-            self._ended = anyio.Event()
+        self._ended.ring()
 
     async def changed(self) -> None:
         """Wait until catching up may have ended."""
-        await self._ended.wait()
+        await self._ended.next()

@@ -11,6 +11,7 @@ import anyio
 from anyio.abc import TaskGroup
 
 from kukuri_sidecar.errors import DiskFull, FileError, SidecarError
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.room_files.index import File, Gone, Quota
 from kukuri_sidecar.node.room_files.shelves import CacheShelf, SealedShelf, Site
 from kukuri_sidecar.node.topics.topic import Topic
@@ -37,14 +38,14 @@ class Collector:
         self._newcomers: dict[EndpointId, None] = {}
         self._running: dict[File, EndpointId | None] = {}  # with a neighbour that has come meanwhile
         self._paused_until, self._refit_at = -inf, inf
-        self._news = anyio.Event()
+        self._news = Bell()
 
     def wake(self, neighbor: EndpointId | None = None) -> None:
         """Look for work, also among the files that a new neighbour may have."""
         if neighbor:
             self._newcomers[neighbor] = None
             self._running |= {file: neighbor for file, came in self._running.items() if came != file.author}
-        self._news.set()
+        self._news.ring()
 
     async def run(self) -> None:
         """Collect until cancelled. Raises the errors of the disk."""
@@ -69,7 +70,8 @@ class Collector:
         keepers: Sequence[EndpointId] = ()
         while True:
             await anyio.sleep_until(self._paused_until)
-            self._news, newcomers, self._newcomers = anyio.Event(), self._newcomers, {}
+            self._news.clear()
+            newcomers, self._newcomers = self._newcomers, {}
             if self.is_unfit or anyio.current_time() >= self._refit_at:
                 self.is_unfit = False
                 space = await self._shelf.space(0)
@@ -89,8 +91,7 @@ class Collector:
                 self._running[file] = None
                 tasks.start_soon(self._fetch, file)
             else:
-                with anyio.move_on_after(inf if wait_ms is None else wait_ms / 1000):
-                    await self._news.wait()
+                await self._news.wait(inf if wait_ms is None else wait_ms / 1000)
 
     async def _fetch(self, file: File) -> None:
         index, topic_id, shelf = self._site.index, self._topic.topic_id, self._shelf
@@ -111,7 +112,7 @@ class Collector:
         await remove(self._site, gone)
         if came := self._running.pop(file):
             self._newcomers[came] = None
-        self._news.set()
+        self._news.ring()
 
     async def _admit(self, file: File, size: int, present: int) -> bool:
         index, space = self._site.index, await self._shelf.space(present)

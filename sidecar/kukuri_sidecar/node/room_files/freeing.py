@@ -16,6 +16,7 @@ import anyio
 from anyio import from_thread, to_thread
 
 from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.blobs.store import Need
 from kukuri_sidecar.node.groups.service import Groups
@@ -50,7 +51,7 @@ class Freeing:
         self._has_mirror = False
         self._fetched_at: dict[BlobHash, float] = {}
         self._lock = anyio.Lock()
-        self._news = anyio.Event()
+        self._news = Bell()
         history.disk.on_change_in.connect(self._wake)
         blobs.on_available.connect(self._obtained)
         self._transfers.on_added.connect(self._added)
@@ -89,7 +90,8 @@ class Freeing:
         """Follow the rooms, and free the files of retracted messages, until cancelled."""
         recheck_at, rooms = 0.0, self._rooms.values()
         while True:
-            self._news, now = anyio.Event(), anyio.current_time()
+            self._news.clear()
+            now = anyio.current_time()
             self._fetched_at = {one: at for one, at in self._fetched_at.items() if now < at + FETCHED_S}
             if now >= recheck_at:  # A kept value, or another room's message, may have gone.
                 recheck_at = now + RECHECK_S
@@ -115,8 +117,7 @@ class Freeing:
                 continue
             due = [one for one in rooms if one.is_due and one.copies and one.topic.is_open]
             is_due = not is_erased or any(self._has_freeable(one) for one in due)
-            with anyio.move_on_after(DUE_S if is_due else recheck_at - now):
-                await self._news.wait()
+            await self._news.wait(DUE_S if is_due else recheck_at - now)
             await anyio.sleep(PAUSE_S)
 
     async def make_room(self, need: Need) -> bool:
@@ -309,4 +310,4 @@ class Freeing:
     def _wake(self, *topic_ids: TopicId) -> None:
         if topic_ids:
             self._changed.update(topic_ids)
-            self._news.set()
+            self._news.ring()

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 import anyio
 
 from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.room_files.collector import Collector, erase, remove
 from kukuri_sidecar.node.room_files.constants import FILES_STREAM
@@ -62,7 +63,7 @@ class Room:
         self._to_ask: dict[EndpointId, None] = {}
         self._told: dict[EndpointId, Tell] = {}
         self._obtained: dict[bytes, None] = {}
-        self._news = anyio.Event()
+        self._news = Bell()
 
     async def run(self) -> None:
         """Work until ``scope`` is cancelled."""
@@ -91,7 +92,7 @@ class Room:
         self._collector.wake(peer if self._has_quota.is_set() else None)
         if self._site.is_keeper(self._topic):
             self._to_ask[peer] = None
-            self._news.set()
+            self._news.ring()
             # Only this tells the peer of a keeper whose disk is too full for the index.
             if not self._topic.keys:
                 self._send(peer, Ask(self._topic.topic_id, 0))
@@ -103,17 +104,17 @@ class Room:
             self._askers[peer] = message.after
         elif isinstance(message, Tell) and topic.access.name == "keeper" and topic.roles[peer] == "member":
             self._told[peer] = message
-        self._news.set()
+        self._news.ring()
 
     def obtained(self, blob_hash: BlobHash) -> None:
         """Note a blob that this node has now, which a keeper may lack."""
         self._obtained |= {name_of(blob_hash, is_collection=one): None for one in (False, True)}
-        self._news.set()
+        self._news.ring()
 
     def changed(self) -> None:
         """Look at the stores if they have new rows."""
         if self._has_work():
-            self._news.set()
+            self._news.ring()
 
     def _has_work(self) -> bool:
         scanner, topic_id = self._scanner, self._topic.topic_id
@@ -136,7 +137,7 @@ class Room:
         if WITH_PARTS not in self._saved and await index.run(index.has_full_anchor, topic_id):
             self._scanner.rewind()
         while True:
-            self._news = anyio.Event()
+            self._news.clear()
             await self._scan()
             await self._hear()
             if obtained := self._obtained:
@@ -148,8 +149,7 @@ class Room:
             if self._scanner.is_behind:
                 await anyio.sleep(STEP_PAUSE_S)
             else:
-                with anyio.CancelScope(deadline=self._sweeper.due_at):
-                    await self._news.wait()
+                await self._news.wait(deadline=self._sweeper.due_at)
                 await anyio.sleep(PAUSE_S)
 
     async def _scan(self) -> None:

@@ -16,6 +16,7 @@ from anyio.abc import TaskGroup, TaskStatus
 from msgspec import Struct
 
 from kukuri_sidecar.errors import DecodeError, InvalidConfig
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.file_limit import free_sockets
 from kukuri_sidecar.net.udp import Datagram, UdpCounters, UdpSocket
 from kukuri_sidecar.node.config.meaning import parse_bind
@@ -229,7 +230,7 @@ class _HostedNode:
         self.udp = udp
         self.is_dead = False
         self.dht: Dht | None = None
-        self._heard = anyio.Event()
+        self._heard = Bell()
 
     async def run(self, dht: Dht, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         self.dht = dht
@@ -242,14 +243,13 @@ class _HostedNode:
         """Wait until this node knows at least ``contacts`` good DHT nodes, then release its limiter slot."""
         assert self.dht is not None  # noqa: S101 - run() sets dht before join() is called
         while sum(status.nodes_good for status in self.dht.status().values()) < contacts:
-            self._heard = anyio.Event()
-            await self._heard.wait()
+            await self._heard.next()
         slots.release_on_behalf_of(self)
 
     def _on_batch(self, batch: list[Datagram]) -> None:
         if not self.is_dead and self.dht:
             self.dht.datagrams(batch)
-            self._heard.set()
+            self._heard.ring()
 
 
 def _has_all_of_loopback() -> bool:

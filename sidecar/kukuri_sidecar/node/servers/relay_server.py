@@ -17,6 +17,7 @@ from anyio.abc import SocketStream, TaskGroup, TaskStatus
 from msgspec import Struct
 
 from kukuri_sidecar.errors import DecodeError, InvalidConfig
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest, HttpServer
 from kukuri_sidecar.net.websocket import READ_BYTES, WebSocket, WebSocketEnded
 from kukuri_sidecar.node.config.meaning import parse_binds
@@ -90,22 +91,21 @@ class _ClientSocket:
         self._answers: deque[bytes] = deque(maxlen=MAX_QUEUE)
         self._datagrams: deque[bytes] = deque(maxlen=MAX_QUEUE)
         self._is_last = False
-        self._work = anyio.Event()
+        self._work = Bell()
 
     def put(self, effect: SendToClient) -> None:
         (self._datagrams if effect.is_datagram else self._answers).append(effect.message)
-        self._work.set()
+        self._work.ring()
 
     def finish(self) -> None:
         self._is_last = True
-        self._work.set()
+        self._work.ring()
 
     async def write(self) -> None:
         """Send queued messages to the client until either side ends the connection."""
         try:
             while not self._is_last or self._answers:
                 await self._work.wait()
-                self._work = anyio.Event()
                 messages = [*self._answers, *self._datagrams]
                 self._answers.clear()
                 self._datagrams.clear()

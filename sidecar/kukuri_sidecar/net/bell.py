@@ -1,0 +1,58 @@
+"""How one part of the program wakes a task of another, again and again."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+
+import anyio
+
+
+class Bell:
+    """An ``anyio.Event`` for repeated use. Several rings count as one, and a ring wakes all who wait.
+
+    A worker calls ``wait``, which also counts a ring that came while it worked. A task that has just looked
+    at the state calls ``next`` or ``until``, which do not. Use one of these two ways for each bell.
+    """
+
+    def __init__(self) -> None:
+        self._event = anyio.Event()
+
+    @property
+    def is_rung(self) -> bool:
+        """Whether ``wait`` would return at once."""
+        return self._event.is_set()
+
+    def ring(self) -> None:
+        """Wake all who wait."""
+        self._event.set()
+
+    def clear(self) -> None:
+        """Forget the rings so far. Whoever waits goes on waiting."""
+        if self._event.is_set():
+            self._event = anyio.Event()
+
+    async def wait(self, timeout_s: float = inf, *, deadline: float = inf) -> bool:
+        """Wait for a ring unless there has been one, and use it up. Return False if none has come in time."""
+        await self._sleep(timeout_s, deadline)
+        is_rung = self.is_rung
+        self.clear()
+        return is_rung
+
+    async def next(self, timeout_s: float = inf, *, deadline: float = inf) -> bool:
+        """Wait for a ring from now on. Return False if none has come in time."""
+        self.clear()
+        return await self._sleep(timeout_s, deadline)
+
+    async def until(self, is_true: Callable[[], object]) -> None:
+        """Return when ``is_true()``, which is asked now and after each ring."""
+        while not is_true():
+            await self.next()
+
+    async def _sleep(self, timeout_s: float, deadline: float) -> bool:
+        if timeout_s == deadline == inf:  # Transfers wait for each packet, and a scope has its cost.
+            await self._event.wait()
+            return True
+        with anyio.CancelScope(deadline=min(deadline, anyio.current_time() + timeout_s)) as scope:
+            await self._event.wait()
+        return not scope.cancelled_caught
