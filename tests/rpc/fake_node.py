@@ -67,11 +67,6 @@ class Topics:
     def find(self, topic_id: TopicId) -> Any:
         return SimpleNamespace(is_open=True) if topic_id in self.joined else None
 
-    def pace_by(self, has_room: object) -> None:
-        """Do nothing: this node holds no messages back."""
-
-    filter_by = pace_by
-
     def publish(self, topic_id: TopicId, payload: bytes, **options: Any) -> Any:
         if topic_id not in self.joined:
             raise errors.UnknownTopic("this topic is not joined")
@@ -193,13 +188,11 @@ class Node:
         self.autosave = None
         self.peers = Peers()
         self.providers = ProviderRegistry()
-        self.direct = SimpleNamespace()
         self.discovery = Discovery(emit)
-        self.insight = SimpleNamespace()
         self.timer_queue = SimpleNamespace(every=lambda *_: None)
 
     @classmethod
-    async def open(cls, options: NodeOptions, emit: Emit) -> Node:
+    async def open(cls, options: NodeOptions, emit: Emit, host: object) -> Node:
         kind = os.environ.get("FAKE_NODE")
         for error in vars(errors).values():
             if isinstance(error, type) and issubclass(error, errors.SidecarError) and error.kind == kind:

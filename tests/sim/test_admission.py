@@ -42,7 +42,7 @@ class Offer:
         ada.laptop.sidecar.ports[80] = lambda local: (local.send(PAGE), local.send(b""))
         await ada.call("stream.listen", alpn="web", port=80)
         requests = ada.laptop.sidecar.node.requests
-        requests.ask = self._asked.append
+        requests.context.host.ask = self._asked.append
         requests.handle(topic_of(ada).topic_id, "", Handlers(frozenset({"sum"}), messages=False))
         return self
 

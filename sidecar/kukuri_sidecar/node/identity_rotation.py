@@ -60,11 +60,11 @@ async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> N
         state = _state_before_shutdown(node, secret)
         handlers = node.requests.handlers()
         await node.shutdown(deadline_s)
-    successor = Node(_with_known_peers(state, node.peers), node.context.emit)
+    successor = Node(_with_known_peers(state, node.peers), node.context.emit, node.context.host)
     node.profile = None  # the successor now owns the profile and will close it
     successor.history.adopt(node.history)
     successor.shared_states.adopt(node.shared_states)
-    successor.requests.adopt(node.requests, handlers)
+    successor.requests.adopt(handlers)
     successor.streams.adopt(node.streams)
     return successor
 

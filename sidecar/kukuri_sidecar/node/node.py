@@ -22,6 +22,7 @@ from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.enrolment.service import Enrolment
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
+from kukuri_sidecar.node.host import Host
 from kukuri_sidecar.node.insight.insight import Insight
 from kukuri_sidecar.node.live_config import LiveConfig
 from kukuri_sidecar.node.peers.bootstrap import BootstrapDialer
@@ -68,14 +69,14 @@ class ShutdownReport(Struct, frozen=True):
 class Node:
     """A peer-to-peer node with all its services. ``open`` loads its state, and ``run`` starts networking."""
 
-    def __init__(self, state: StartupState, emit: Emit) -> None:
+    def __init__(self, state: StartupState, emit: Emit, host: Host) -> None:
         """Create the services. They start in the order in which they are added, and stop in reverse order."""
         self.startup = state
         self.endpoint_id = state.secret.endpoint_id
         self.settings, self.profile, self.opened = state.settings, state.profile, state.opened
         events = EventFilter(emit)
         self.context = context = NodeContext(
-            state.secret, state.settings.for_services(), events.emit, SystemRandom(), wall_ms
+            state.secret, state.settings.for_services(), events.emit, SystemRandom(), wall_ms, host
         )
         add = context.add
 
@@ -92,9 +93,8 @@ class Node:
         self.dht = dht = add(DhtService(context, transport, state.dht)).dht
         self.home = add(HomeRelay(context, transport))
         self.providers = providers = add(ProviderRegistry())
-        self.peers = peers = add(PeerPool(context, transport, state.book, providers))
+        self.peers = peers = add(PeerPool(context, transport, state.book, providers, lambda: self.home.url))
         self.local = local = add(LocalEndpoint(context, endpoint, dht, self.home))
-        peers.absences.home_relay = lambda: self.home.url
         transport.relays.may_call = peers.foreign_relays.may_call
         transport.relays.may_reach = peers.may_reach_relay
         if state.is_server:
@@ -117,9 +117,17 @@ class Node:
             is_record_due=lambda: self.discovery.is_due("pkarr"),
             has_listed_schemes=lambda: "rendezvous.schemes" in state.settings.effective.origins,
         )
-        self.rendezvous = Rendezvous(context, local, dht, providers, nearby, peers, add(self._pkarr))
-        self.rendezvous.has_record = self.discovery.shows_relay
-        self.rendezvous.on_found = self.discovery.note_latency
+        self.rendezvous = Rendezvous(
+            context,
+            local,
+            dht,
+            providers,
+            nearby,
+            peers,
+            add(self._pkarr),
+            has_record=self.discovery.shows_relay,
+            on_found=self.discovery.note_latency,
+        )
         self.topics = topics = Topics(context, peers, local.peer_data, self.rendezvous, state.traces)
         self.disk, sender = add(Disk(state.profile)), HistorySender(context, peers)
         self.history = add(History(context, peers, topics, self.disk, sender))
@@ -127,8 +135,7 @@ class Node:
         self.history.states, self.shared_states.histories = self.shared_states.open, self.history.open
         self.groups = add(Groups(context, peers, topics, self.history, self.shared_states))
         add(topics)
-        self.direct = add(DirectMessages(context, peers))
-        self.direct.roles_of = topics.roles_of
+        self.direct = add(DirectMessages(context, peers, topics.roles_of))
         self.requests = add(Requests(context, peers, topics))
         self.streams = add(Streams(context, peers, topics))
         self.blobs = add(Blobs(context, peers, topics, state.profile))
@@ -155,17 +162,18 @@ class Node:
         self._pkarr.configure(self.context.config)
 
     @classmethod
-    async def open(cls, options: NodeOptions, emit: Emit) -> Node:
+    async def open(cls, options: NodeOptions, emit: Emit, host: Host | None = None) -> Node:
         """Open the profile, load the identity and check the configuration. Opens no socket.
 
         Raises InvalidConfig, ProfileInUse, IdentityCorrupt or StorageError; the profile is then released
         again.
         """
+        host = host or Host()
         profile = None if options.ephemeral else await wait_for_profile(options)
         if profile is None:
-            return cls(begin(options, None), emit)
+            return cls(begin(options, None), emit, host)
         try:
-            return cls(await anyio.to_thread.run_sync(begin, options, profile), emit)
+            return cls(await anyio.to_thread.run_sync(begin, options, profile), emit, host)
         except BaseException:
             profile.close()
             raise

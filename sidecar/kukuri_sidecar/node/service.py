@@ -13,6 +13,7 @@ from msgspec import Struct, field
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.host import Host
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.keys import SecretKey
@@ -111,6 +112,7 @@ class NodeContext(Struct, eq=False):
     emit: Emit
     rng: Rng
     wall_ms: WallMs
+    host: Host = field(default_factory=Host)
     timer_queue: TimerQueue = field(default_factory=TimerQueue)
     services: list[Service] = field(default_factory=list)
     # Services call this signal when our addresses or our home relay may have changed.

@@ -18,6 +18,7 @@ from kukuri_sidecar.net.memory_trimmer import MemoryTrimmer
 
 if TYPE_CHECKING:
     from kukuri_sidecar.events import Emit
+    from kukuri_sidecar.node.host import Host
     from kukuri_sidecar.node.node import Node, ShutdownReport
     from kukuri_sidecar.node.providers.registry import ProviderRegistry
     from kukuri_sidecar.node.startup import NodeOptions
@@ -79,11 +80,11 @@ class NodeTask:
             threading.Thread(target=self._load, args=(self._loading,), name="load", daemon=True).start()
         return self._loading
 
-    async def open(self, options: NodeOptions, emit: Emit) -> Node:
+    async def open(self, options: NodeOptions, emit: Emit, host: Host | None = None) -> Node:
         """Open and start the node, and return it once its sockets are bound. Clean up on failure."""
         from kukuri_sidecar.node.node import Node
 
-        node = await Node.open(options, emit)
+        node = await Node.open(options, emit, host)
         await self._start(node)
         return node
 

@@ -29,8 +29,8 @@ class Application:
         self.start()
 
     def start(self) -> None:
-        self.direct = DirectMessages(self.node.context, self.node.peers)
-        self.direct.hand_over = self.hand_over
+        self.direct = DirectMessages(self.node.context, self.node.peers, lambda _: {})
+        self.node.context.host.hand_over = self.hand_over
 
     def hand_over(self, event: PeerMessageEvent, done: Callable[[bool], None]) -> bool:
         if self.is_listening:

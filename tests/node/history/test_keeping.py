@@ -101,11 +101,11 @@ async def test_pages_wait_for_a_slow_host(village: Village) -> None:
     a, _, said = await village.talkers(30)
     village.skip(hours=1)
     slow = await village.member()
-    slow.topics.pace_by(lambda _: False)
+    slow.topics._context.host.takes_messages = lambda _: False
     await slow.enter(a)
     await anyio.sleep(20)
     assert slow.received == []
-    slow.topics.pace_by(lambda _: True)
+    slow.topics._context.host.takes_messages = lambda _: True
     await anyio.sleep(5)
     assert slow.received == said[::-1]
 

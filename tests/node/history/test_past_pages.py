@@ -30,7 +30,7 @@ async def test_only_pages_without_events_wait_for_a_larger_commit(
         content = seal(AUTHOR, TOPIC, payload, ts_ms=old.context.wall_ms(), session=1, seq=seq)
         old.history.of(TOPIC).record(content, parse_envelope(content))
     village.skip(hours=1)
-    new.topics.filter_by(lambda _: is_subscribed)
+    new.topics._context.host.hears_messages = lambda _: is_subscribed
     await new.enter(old)
     history = new.history.of(TOPIC)
     with patch.object(Delivery, "deliver_late", side_effect=AssertionError), anyio.fail_after(30):

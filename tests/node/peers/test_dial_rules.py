@@ -38,7 +38,11 @@ def test_who_is_dialled_within_a_minute(
     book.proof = lambda _: (host, 0) if was_reached else None
     peer = Mock(is_iroh=is_iroh, backoff=DialBackoff())
     absences = Absences(
-        Mock(rng=rng, config=Mock(connect=ConnectConfig(), max_peers=50)), {PEER: peer}, book, Mock()
+        Mock(rng=rng, config=Mock(connect=ConnectConfig(), max_peers=50)),
+        {PEER: peer},
+        book,
+        Mock(),
+        lambda: None,
     )
     for _ in range(dials):
         now += QUICK_S

@@ -61,9 +61,8 @@ def config(**layer: object) -> Config:
 
 
 def punches(own: tuple[SocketAddr, ...] = OURS, *connections: Link, **layer: object) -> HolePuncher:
-    made = HolePuncher(config(**layer), DialRateLimit(), TimerQueue())
+    made = HolePuncher(config(**layer), DialRateLimit(), TimerQueue(), lambda: connections)
     made.own_addresses = lambda: own
-    made.connections = lambda: connections
     return made
 
 

@@ -30,8 +30,7 @@ class Policy(RuleBasedStateMachine):
         self.now = 0.0
         self.clock = reputation.anyio
         reputation.anyio = SimpleNamespace(current_time=lambda: self.now)  # type: ignore[assignment]
-        self.reputation = Reputation(Random(1))
-        self.reputation.on_ban = self.on_ban
+        self.reputation = Reputation(Random(1), self.on_ban)
         self.said: dict[EndpointId, Opinion] = {}
         self.banned_until: dict[EndpointId, float] = {}
 

@@ -247,13 +247,13 @@ async def test_a_ban_ends_by_itself_in_the_topic_too(world: World) -> None:
 
 async def test_a_restart_and_a_wrong_clock_change_nothing_about_a_ban(rng: Random) -> None:
     now_ms = 1_700_000_000_000
-    before, after = Reputation(rng), Reputation(rng)
+    before, after = Reputation(rng, print), Reputation(rng, print)
     peer = Node.__name__.encode().ljust(32, b"!")
     before.conduct.broke(peer, Fault.FLOOD, anyio.current_time(), count=10)  # type: ignore[arg-type]
     bans = held_bans(before, lambda: now_ms)
     resume_bans(bans, after, lambda: now_ms - 10**12)
     assert 0 < after.conduct.bans(anyio.current_time())[peer].until - anyio.current_time() <= LONGEST_BAN_S  # type: ignore[index]
-    resume_bans(bans, (late := Reputation(rng)), lambda: now_ms + 10**12)
+    resume_bans(bans, (late := Reputation(rng, print)), lambda: now_ms + 10**12)
     assert not late.refuses(peer)  # type: ignore[arg-type]
 
 

@@ -96,7 +96,9 @@ class FakeDht:
 def absences() -> Absences:
     """Return the production back-offs for a pool without peers."""
     context = NodeContext(SecretKey(bytes(32)), Config(), lambda _: None, Random(0), lambda: 0)
-    return Absences(context, {}, AddressBook(), SimNet().endpoint(context.secret.endpoint_id, None))
+    return Absences(
+        context, {}, AddressBook(), SimNet().endpoint(context.secret.endpoint_id, None), lambda: None
+    )
 
 
 class FakePeers:

@@ -38,7 +38,7 @@ class Host:
         self.node, self.id = node, node.id
         self.got: list[Event] = []
         self.requests = Requests(node.context, node.peers, node.topics)
-        self.requests.ask = self._hear
+        self.requests.context.host.ask = self._hear
 
     def _hear(self, event: Event) -> bool:
         self.got.append(event)
@@ -292,7 +292,7 @@ async def test_a_call_without_a_taker_is_refused(hosts) -> None:
     assert await outcome(call) == "no_handler"
     b.requests.handle(ID, "", Handlers(frozenset(), messages=False))
     assert await outcome(a.call(b, "")) == "not_delivered not_listening"
-    b.requests.ask = lambda _event: False  # nobody has subscribed
+    b.requests.context.host.ask = lambda _event: False  # nobody has subscribed
     assert await outcome(a.call(b, "wait")) == "no_handler"
 
 
@@ -320,7 +320,7 @@ async def test_just_after_a_join_calls_wait_for_their_handlers(hosts) -> None:
 )
 async def test_both_sides_learn_why_a_call_has_ended(hosts, cause, of_request, of_message, told) -> None:
     a, b = await hosts.room()
-    b.requests.ask = lambda event: not b.got.append(event)
+    b.requests.context.host.ask = lambda event: not b.got.append(event)
     made = [a.call(b, "wait"), a.call(b, "")]
     await anyio.sleep(1)
     if cause == "cancel":
@@ -434,7 +434,7 @@ async def test_served_calls_are_bounded(hosts, monkeypatch, bound) -> None:
 
 async def test_a_slow_host_and_a_peer_that_takes_no_replies_get_no_more(hosts, monkeypatch) -> None:
     a, b = await hosts.room()
-    b.node.topics.pace_by(lambda _topic: False)
+    b.node.topics._context.host.takes_messages = lambda _topic: False
     assert await outcome(a.call(b)) == await outcome(b.call(b)) == "not_delivered busy"
     monkeypatch.setattr(post, "MAX_UNSENT_PER_PEER", 3)
     a.requests.messenger.receiver.receive = lambda _link, _message: None

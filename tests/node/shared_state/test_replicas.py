@@ -112,12 +112,12 @@ async def test_a_neighbour_that_is_far_behind_fetches_instead(village):
 async def test_a_slow_host_holds_up_the_changes_and_loses_none(village):
     ada = await device(village)
     ben = await device(village, ada)
-    ben.member.states.has_room = lambda _: False
+    ben.member.states._context.host.takes_changes = lambda _: False
     for number in range(12):
         await ada.set({str(number): bytes(100_000)})
         await anyio.sleep(0.3)
     assert not ben.changes
-    ben.member.states.has_room = lambda _: True
+    ben.member.states._context.host.takes_changes = lambda _: True
     await anyio.sleep(5)
     assert sum(len(event.entries) for event in ben.changes) == 12
 
@@ -164,7 +164,7 @@ async def test_the_queued_writes_of_a_neighbour_that_goes_pass_the_usual_checks(
     eve = await device(village, ada)
     monkeypatch.setattr("kukuri_sidecar.node.replication.inbox.PAUSE_S", 60)
     await push(eve, ada, forge(eve, {b"key": b"first"}))
-    ada.member.states.has_room = lambda _: case != "slow host"
+    ada.member.states._context.host.takes_changes = lambda _: case != "slow host"
     last = forge(eve, {b"key": b"the last"})
     for _ in range(12):
         await push(eve, ada, last.replace(b"the last", b"a forged") if case == "forged" else last)

@@ -98,7 +98,9 @@ async def test_a_slow_host_holds_the_publisher_back_over_any_hops(world: World, 
     """It reads 2 MB a second, and 40 MB are more than any log holds."""
     author, *_, slow = await swarm(world, count, is_chain=True)
     start = anyio.current_time()
-    slow.topics.pace_by(lambda _: len(slow.messages) < 10 * (anyio.current_time() - start))
+    slow.topics._context.host.takes_messages = lambda _: (
+        len(slow.messages) < 10 * (anyio.current_time() - start)
+    )
     await publish_all(author, [LARGE] * 200)
     assert 200 - len(slow.messages) < 2 * WINDOW_BYTES // len(LARGE)
     await until(lambda: len(slow.messages) == 200)
@@ -107,12 +109,12 @@ async def test_a_slow_host_holds_the_publisher_back_over_any_hops(world: World, 
 
 async def test_a_stuck_host_holds_nobody_and_is_told_what_it_has_missed(world: World) -> None:
     author, reader, stuck = await swarm(world, 3)
-    stuck.topics.pace_by(lambda _: False)
+    stuck.topics._context.host.takes_messages = lambda _: False
     start = anyio.current_time()
     await publish_all(author, [LARGE] * 120)
     await until(lambda: len(reader.messages) == 120)
     assert anyio.current_time() - start < 120 * len(LARGE) / (2 << 20) + STUCK_S
-    stuck.topics.pace_by(lambda _: True)
+    stuck.topics._context.host.takes_messages = lambda _: True
     await anyio.sleep(GIVE_UP_S)
     ((first, last, is_verified),) = gaps(stuck)
     assert (first, is_verified, numbers(stuck)) == (1, True, list(range(last + 1, 121)))
@@ -120,10 +122,10 @@ async def test_a_stuck_host_holds_nobody_and_is_told_what_it_has_missed(world: W
 
 async def test_the_only_neighbour_is_waited_for_even_if_it_is_stuck(world: World) -> None:
     author, stuck = await swarm(world, 2)
-    stuck.topics.pace_by(lambda _: False)
+    stuck.topics._context.host.takes_messages = lambda _: False
     with pytest.raises(RateLimited, match="no neighbour has taken"):
         await publish_all(author, [LARGE] * 120)
-    stuck.topics.pace_by(lambda _: True)
+    stuck.topics._context.host.takes_messages = lambda _: True
     await anyio.sleep(5)
     assert (numbers(stuck), gaps(stuck)) == (list(range(1, author.info.messages_out + 1)), [])
 

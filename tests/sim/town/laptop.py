@@ -93,6 +93,7 @@ class Laptop:
         )
         with self._running():
             sidecar.node = await self.program.module("node.node").Node.open(options, self._emit)
+            sidecar.node.context.host.ask = lambda question: self._emit(question) or True
             await self.town.tasks.start(sidecar.run)
         return self
 
@@ -134,7 +135,6 @@ class Laptop:
         server = SimpleNamespace(node=self.sidecar.node, has_node=True, emit=self._emit)
         server.configure = server.node.live_config.apply
         server.feed = SimpleNamespace(missed_of=lambda topic_id: 0)  # ``events`` loses none.
-        server.ask = lambda question: self._emit(question) or True
         call = self.program.module("rpc.call").Call(server, 1)
         with self._running():
             result = self.program.module("rpc.methods").contract()[method](call, params)

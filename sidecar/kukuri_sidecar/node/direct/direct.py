@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kukuri_sidecar.common_types import Role
-from kukuri_sidecar.events import HandOver, PeerMessageEvent
+from kukuri_sidecar.events import PeerMessageEvent
 from kukuri_sidecar.node.direct.carrier import Carrier
 from kukuri_sidecar.node.direct.header import DIRECT_STREAM
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -21,16 +21,13 @@ if TYPE_CHECKING:
 
 
 class DirectMessages(Carrier):
-    """Sends and receives direct messages.
+    """Sends and receives direct messages. ``roles_of`` says what a sender has proved to be."""
 
-    The ``hand_over`` callback delivers a received message to the application. The default callback refuses
-    every message.
-    """
-
-    def __init__(self, context: NodeContext, peers: PeerPool) -> None:
+    def __init__(
+        self, context: NodeContext, peers: PeerPool, roles_of: Callable[[EndpointId], dict[str, Role]]
+    ) -> None:
         super().__init__(context, peers, DIRECT_STREAM)
-        self.roles_of: Callable[[EndpointId], dict[str, Role]] = lambda _peer: {}
-        self.hand_over: HandOver = lambda _event, _done: False
+        self._roles_of = roles_of
 
     @property
     def max_payload_bytes(self) -> int:
@@ -41,8 +38,8 @@ class DirectMessages(Carrier):
         self, peer: EndpointId, message: DirectMessage, done: Callable[[bool], None]
     ) -> DirectStatus | None:
         """Hand a message to the application, if that listens."""
-        event = PeerMessageEvent(peer.hex(), message.message_id, message.payload, self.roles_of(peer))
-        if self.hand_over(event, done):
+        event = PeerMessageEvent(peer.hex(), message.message_id, message.payload, self._roles_of(peer))
+        if self.context.host.hand_over(event, done):
             return None
         from kukuri_sidecar.wire.direct import DirectStatus
 

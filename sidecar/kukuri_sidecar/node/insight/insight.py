@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Final, Protocol, cast
 
 import anyio
 from anyio.abc import TaskStatus
-from msgspec import Struct, field
 
 from kukuri_sidecar.events import HealthChangedEvent, PeerLimitEvent, SourceChangedEvent
 from kukuri_sidecar.figures import (
@@ -27,7 +25,6 @@ from kukuri_sidecar.figures import (
     PeerHealth,
     ProcessFigures,
     RendezvousFigures,
-    RpcFigures,
 )
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.process import cpu_ms, open_fds, rss_bytes
@@ -59,18 +56,6 @@ CALM_S = 9
 SOURCES: Final = ("dht", "dns", "pkarr", "local")
 
 
-class RpcStatus(Struct, frozen=True):
-    """State of the JSON-RPC connection to the host application, supplied by the RPC layer."""
-
-    rpc: RpcFigures = field(default_factory=lambda: RpcFigures(0, 0, 0, 0, 0))
-    tasks: int = 0
-    loop_lag_p99_ms: int = 0
-    # True while a write to the application blocks because the application is not reading.
-    is_deaf: bool = False
-    writes: int = 0
-    fill: Fill = field(default_factory=dict)
-
-
 class NodeView(Surveyed, Protocol):
     """The attributes of the node that metrics, health and diagnostics read."""
 
@@ -95,7 +80,6 @@ class Insight(Service):
     """
 
     def __init__(self, services: NodeView) -> None:
-        self.host: Callable[[], RpcStatus] = RpcStatus
         self._is_heard = True
         self._services = services
         self._emit = services.context.emit
@@ -139,7 +123,7 @@ class Insight(Service):
 
     def _read_signs(self) -> tuple[object, ...]:
         """Return values that are cheap to read, and whose change cannot wait for ``CALM_S``."""
-        services, survey, host = self._services, self._survey, self.host()
+        services, survey, host = self._services, self._survey, self._services.context.host.status()
         profile, local = services.profile, services.discovery.local_network
         return (
             (survey.topics, survey.starved, services.peers.connected > 0),
@@ -232,7 +216,7 @@ class Insight(Service):
 
     def _collect(self) -> Facts:
         """Collect the counters and flags from which the node's health is computed."""
-        services, host, survey = self._services, self.host(), self._survey
+        services, host, survey = self._services, self._services.context.host.status(), self._survey
         config, profile, dials = services.settings.config, services.profile, services.endpoint.dials
         udp, tallies = services.endpoint.udp_counters, services.discovery.tallies
         local = services.discovery.local_network
@@ -277,7 +261,7 @@ class Insight(Service):
 
     def figures(self) -> Figures:
         """Return all metrics, without resetting any counter."""
-        services, host, now = self._services, self.host(), anyio.current_time()
+        services, host, now = self._services, self._services.context.host.status(), anyio.current_time()
         dials, discovery, topics = services.endpoint.dials, services.discovery, services.topics
         dht, held = services.dht.figures(), services.peers.links.bandwidth.counters
         up, down = self._byte_rates.per_s(now, services.endpoint.carried(), BANDWIDTH_S)

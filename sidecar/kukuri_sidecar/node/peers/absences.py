@@ -53,11 +53,12 @@ class Absences:
         records: PeerRecords,
         book: AddressBook,
         endpoint: QuicEndpoint,
+        home_relay: Callable[[], str | None],
     ) -> None:
         self.on_news: Signal[EndpointId] = Signal()
         self.on_answer: Signal[SocketAddr] = Signal()
         self.nudges = Nudges(context, endpoint.send_nudges, self._heard)
-        self.home_relay: Callable[[], str | None] = lambda: None
+        self._home_relay = home_relay
         self.is_only_in_groups: Callable[[EndpointId], bool] = lambda _: False
         self._endpoint = endpoint
         self._context = context
@@ -135,7 +136,7 @@ class Absences:
         if not (may_call and self._will_call(endpoint_id, peer)):
             relay_for_s = max(relay_for_s, named_for_s)
             # The users of one app often have the same relay, so ours is the best guess.
-            urls = urls or tuple(filter(None, [self.home_relay()]))
+            urls = urls or tuple(filter(None, [self._home_relay()]))
         for url in urls[:1] if relay_for_s > 0 else ():
             if address := self._endpoint.relay_address(endpoint_id, url):
                 places[address] = relay_for_s
@@ -221,7 +222,7 @@ class Absences:
     def _away_s(self, endpoint_id: EndpointId, peer: PeerRecord) -> float:
         """Return how long a friend has been away, or 0 unless we can rely on its call."""
         seen_ms = self._book.caller_seen_ms(endpoint_id)
-        has_relays = self.home_relay() and self._book.relays(endpoint_id)
+        has_relays = self._home_relay() and self._book.relays(endpoint_id)
         if not (seen_ms and has_relays and self.is_only_in_groups(endpoint_id)):
             return 0.0
         if peer.is_for_host or is_chosen(self._context.config, "connect.backoff_max_ms"):

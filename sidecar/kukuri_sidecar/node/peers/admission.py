@@ -34,13 +34,13 @@ _log = logging.getLogger(__name__)
 class PeerAdmission:
     """Admits or refuses inbound connections from unknown peers."""
 
-    def __init__(self, config: Config, taken: Callable[[], int]) -> None:
-        self.registry: ProviderRegistry | None = None
+    def __init__(self, config: Config, registry: ProviderRegistry, taken: Callable[[], int]) -> None:
+        self.registry = registry
         self.on_refusal: Callable[[str], object] = lambda _: None
         self._taken = taken
         self._tasks: TaskGroup | None = None
         # The sockets are bound before the pool runs, so a peer can call before we can ask about it.
-        self._early: list[tuple[ProviderRegistry, Visitor, Enter]] = []
+        self._early: list[tuple[Visitor, Enter]] = []
         self.configure(config)
 
     def configure(self, config: Config) -> None:
@@ -67,25 +67,25 @@ class PeerAdmission:
         if self._bits and self.is_crowded() and proof_bits(connection.peer) < self._bits:
             self.on_refusal("admission.pow_bits")
             return None
-        if self.registry is None or not self.registry.names("admission"):
+        if not self.registry.names("admission"):
             return enter(connection)
         visitor = Visitor(connection)
         if self._tasks is None:
-            self._early.append((self.registry, visitor, enter))
+            self._early.append((visitor, enter))
         else:
-            self._tasks.start_soon(self._ask, self.registry, visitor, enter)
+            self._tasks.start_soon(self._ask, visitor, enter)
         return visitor
 
-    async def _ask(self, registry: ProviderRegistry, visitor: Visitor, enter: Enter) -> None:
+    async def _ask(self, visitor: Visitor, enter: Enter) -> None:
         connection = visitor.connection
         address = connection.address
         ticket = encode_ticket(EndpointAddr(connection.peer, (address,) if address else (), ()))
-        request = registry.ask("admission", connection.peer, ticket=ticket, patience_s=ANSWER_S)
+        request = self.registry.ask("admission", connection.peer, ticket=ticket, patience_s=ANSWER_S)
         async with aclosing(request) as answers:
             async for answer in answers:
                 # At the limit nobody was asked, and a flood of strangers must not open the door.
                 is_final = isinstance(answer.failure, Refused | LimitReached)
-                if answer.failure and (is_final or registry.is_strict(answer.provider)):
+                if answer.failure and (is_final or self.registry.is_strict(answer.provider)):
                     _log.info("%s may not come in: %s", connection.peer.short(), answer.failure.message)
                     connection.close(0, "not wanted")
                     return

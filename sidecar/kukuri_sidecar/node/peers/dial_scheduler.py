@@ -19,7 +19,6 @@ from kukuri_sidecar.errors import DialTimeout, DnsFailure, NoAddresses, Offline,
 from kukuri_sidecar.net.hosts import resolve_host
 from kukuri_sidecar.net.offline import SWITCHED_OFF
 from kukuri_sidecar.net.quic import Connection, ConnectionUser, LossKind, QuicEndpoint
-from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.absences import Absences
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial import Dial
@@ -28,6 +27,7 @@ from kukuri_sidecar.node.peers.eviction import EvictionPolicy
 from kukuri_sidecar.node.peers.foreign_relays import ForeignRelays
 from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord, PeerRecords, drop_forgotten
 from kukuri_sidecar.node.peers.searches import PeerSearches
+from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.states import PeerState
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
@@ -76,7 +76,8 @@ class DialScheduler:
         *,
         own_id: EndpointId,
         alpn: str,
-        config: Config,
+        context: NodeContext,
+        endpoint: QuicEndpoint,
         records: PeerRecords,
         book: AddressBook,
         rate_limit: DialRateLimit,
@@ -88,12 +89,12 @@ class DialScheduler:
         announce: Callable[[EndpointId, PeerState, str | None], None],
         unreachable: Callable[[EndpointId, SidecarError], None],
     ) -> None:
-        self.endpoint: QuicEndpoint | None = None
+        self._endpoint = endpoint
         # This hook turns a dial error into a more specific one, for example a timeout into UdpBlocked.
         self.explain: Callable[[SidecarError], SidecarError] = lambda error: error
         self._own_id = own_id
         self._alpn = alpn
-        self._config = config
+        self._context = context
         self._records = records
         self._book = book
         self._rate_limit = rate_limit
@@ -113,10 +114,6 @@ class DialScheduler:
         self._roll_call_slots = anyio.CapacityLimiter(MAX_ROLL_CALL_DIALS)
         self._roll_called: set[EndpointId] = set()
         self._starting = anyio.Lock()
-
-    def configure(self, config: Config) -> None:
-        """Store the new configuration for future dials."""
-        self._config = config
 
     def open(self, tasks: TaskGroup) -> None:
         """Enable dialling. Dials will run in the task group ``tasks``."""
@@ -157,11 +154,10 @@ class DialScheduler:
         ``only_relay`` is set, only that relay URL is tried. An urgent dial is one that the host waits for.
         """
         assert self._tasks is not None  # noqa: S101 - callers must call open() first
-        assert self.endpoint is not None  # noqa: S101
-        prefers_relays = self._config.relay.mode == "prefer"
+        prefers_relays = self._context.config.relay.mode == "prefer"
         peer.dial = dial = Dial(
             endpoint_id,
-            self.endpoint,
+            self._endpoint,
             self._rate_limit,
             prefers_relays=prefers_relays,
             by_relay=by_relay,
@@ -189,7 +185,7 @@ class DialScheduler:
         if peer.dial is None:
             return
         peer.dial.done.set()
-        is_answered = self.endpoint is not None and self.endpoint.is_answered(connection.peer)
+        is_answered = self._endpoint.is_answered(connection.peer)
         # The handshake can finish before the cancellation takes effect, and a Rust iroh peer drops us as a
         # neighbour when we close its newest connection.
         if connection.peer < self._own_id and not (is_answered or connection.is_iroh):
@@ -204,8 +200,7 @@ class DialScheduler:
         for peer in self._records.values():
             if lost_address and self._tasks and any(one.inbound for one in peer.connections):
                 self._tasks.start_soon(self._replace, peer.connections[-1])
-        if self.endpoint:
-            self.endpoint.ping_all()
+        self._endpoint.ping_all()
 
     async def meet(self, address: SocketAddr) -> EndpointId:
         """Dial ``address`` without knowing who is there, and return the peer's authenticated id.
@@ -240,10 +235,9 @@ class DialScheduler:
             self._tasks.start_soon(meet)
 
     async def _meet(self, address: SocketAddr) -> EndpointId:
-        assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
         async with self._meet_slots:
             await self._take_turn()
-            connection = await self.endpoint.dial(
+            connection = await self._endpoint.dial(
                 None,
                 [address],
                 self._alpn,
@@ -264,15 +258,14 @@ class DialScheduler:
                 self._tasks.start_soon(self._call, endpoint_id)
 
     async def _call(self, endpoint_id: EndpointId) -> None:
-        assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
         async with self._roll_call_slots:
             await self._take_turn()
             hosts = self._hosts(endpoint_id)
             places = [(host, True) for host in hosts if self._book.is_vouched_for(endpoint_id, host)]
-            relays = self._book.relays(endpoint_id) if self._config.relay.mode != "disabled" else ()
+            relays = self._book.relays(endpoint_id) if self._context.config.relay.mode != "disabled" else ()
             if (places or relays) and self._is_worth_a_call(endpoint_id):
-                prefers_relays = self._config.relay.mode == "prefer"
-                dial = Dial(endpoint_id, self.endpoint, self._rate_limit, prefers_relays=prefers_relays)
+                prefers_relays = self._context.config.relay.mode == "prefer"
+                dial = Dial(endpoint_id, self._endpoint, self._rate_limit, prefers_relays=prefers_relays)
                 with suppress(SidecarError):
                     await dial.run(
                         self._alpn,
@@ -302,7 +295,6 @@ class DialScheduler:
                 await peer.dial.done.wait()
         if self._is_connected(endpoint_id):
             return
-        assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
         hosts, addresses = self._hosts(endpoint_id), dict[SocketAddr, None]()
         for host in hosts:
             addresses |= dict.fromkeys(await resolve_host(host))
@@ -310,14 +302,14 @@ class DialScheduler:
             raise DnsFailure(
                 "none of this peer's host names can be resolved", server=None, reason="unresolved"
             )
-        if self._config.relay.mode == "only":
+        if self._context.config.relay.mode == "only":
             relayed = (
-                self.endpoint.relay_address(endpoint_id, url) for url in self._book.relays(endpoint_id)
+                self._endpoint.relay_address(endpoint_id, url) for url in self._book.relays(endpoint_id)
             )
             addresses = dict.fromkeys(filter(None, relayed))
         if not self._is_connected(endpoint_id):
             self._eviction.require_place(endpoint_id, for_host=True)
-            await self.endpoint.dial(
+            await self._endpoint.dial(
                 endpoint_id,
                 list(addresses),
                 self._alpn,
@@ -331,7 +323,7 @@ class DialScheduler:
 
     def _hosts(self, endpoint_id: EndpointId) -> tuple[HostPort, ...]:
         """A hidden node uses none, as even the look-up of a name can be seen by whoever chose it."""
-        return self._book.hosts(endpoint_id) if self._config.relay.mode != "only" else ()
+        return self._book.hosts(endpoint_id) if self._context.config.relay.mode != "only" else ()
 
     async def _take_turn(self) -> None:
         """Start one dial per event loop iteration, as each takes milliseconds."""
@@ -400,11 +392,11 @@ class DialScheduler:
             await self._take_turn()
             if is_here():
                 return None
-            if self._config.offline:
+            if self._context.config.offline:
                 raise Offline(SWITCHED_OFF)
             can_search = dial.by_relay and not dial.only_relay and self._searches.may_begin(peer)
             hosts = self._hosts(endpoint_id)
-            relays = self._book.relays(endpoint_id) if self._config.relay.mode != "disabled" else ()
+            relays = self._book.relays(endpoint_id) if self._context.config.relay.mode != "disabled" else ()
             if dial.only_relay:
                 relays = (dial.only_relay,)
             if not (hosts or relays or can_search):
@@ -412,7 +404,7 @@ class DialScheduler:
             self._eviction.require_place(endpoint_id, for_host=dial.is_urgent)
             if not peer.connections:  # A peer that is already connected must not be reported as "connecting".
                 self._announce(endpoint_id, PeerState.CONNECTING, None)
-            timeout_s = self._config.connect.timeout_ms / 1000
+            timeout_s = self._context.config.connect.timeout_ms / 1000
             if peer.backoff.is_routine and not dial.is_urgent:
                 timeout_s, dial.is_routine = min(timeout_s, ROUTINE_TIMEOUT_S), True
             return await dial.run(

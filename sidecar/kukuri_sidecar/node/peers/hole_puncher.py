@@ -37,9 +37,15 @@ MAX_OBSERVERS = 3
 class HolePuncher:
     """Runs hole punching on each relayed connection, and learns our public address from peers."""
 
-    def __init__(self, config: Config, rate_limit: DialRateLimit, timer_queue: TimerQueue) -> None:
+    def __init__(
+        self,
+        config: Config,
+        rate_limit: DialRateLimit,
+        timer_queue: TimerQueue,
+        connections: Callable[[], Iterable[Connection]],
+    ) -> None:
         self.own_addresses: Callable[[], Iterable[SocketAddr]] = tuple
-        self.connections: Callable[[], Iterable[Connection]] = tuple
+        self._connections = connections
         self.on_punching: Signal[[]] = Signal()  # Fires when an attempt needs our public address.
         self._rate_limit = rate_limit
         self._timer_queue = timer_queue
@@ -60,7 +66,7 @@ class HolePuncher:
                 connection.stop_probing()
                 self.end(connection)
         elif not was_on:  # Those who dialled us may have given up asking.
-            callers = {one.peer: one for one in self.connections() if one.inbound and one.path == "relay"}
+            callers = {one.peer: one for one in self._connections() if one.inbound and one.path == "relay"}
             self._punchings = {one: Punching() for one in callers.values() if not one.is_iroh}
             self._restart()
 
@@ -151,7 +157,7 @@ class HolePuncher:
                     self._say(connection, step)
                 case PunchPing(addresses):
                     # These pings replace the running trials, which must not lose an address that works.
-                    in_use = (one.address for one in self.connections() if one.peer == connection.peer)
+                    in_use = (one.address for one in self._connections() if one.peer == connection.peer)
                     connection.try_addresses([*filter(None, in_use), *addresses], is_mutual=True)
         if punching := self._punchings.get(connection):
             self._timer_queue.set(
@@ -188,7 +194,7 @@ class HolePuncher:
         self.on_punching()
         if self._seen or any(is_public(one.host) for one in self.own_addresses()):
             return
-        others = (one for one in self.connections() if one not in self._queried)
+        others = (one for one in self._connections() if one not in self._queried)
         there = [one for one in others if one.address and is_public(one.address.host)]
         for connection in there[:MAX_OBSERVERS]:
             self._queried[connection] = None

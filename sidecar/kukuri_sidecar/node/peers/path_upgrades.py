@@ -10,12 +10,12 @@ from msgspec import Struct
 
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.quic import Connection, QuicEndpoint
-from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import keep_alive_s
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord, PeerRecords
+from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.patience import patience_s
@@ -50,7 +50,8 @@ class PathUpgrades:
     def __init__(
         self,
         *,
-        config: Config,
+        context: NodeContext,
+        endpoint: QuicEndpoint,
         records: PeerRecords,
         book: AddressBook,
         rate_limit: DialRateLimit,
@@ -58,8 +59,8 @@ class PathUpgrades:
         rng: Rng,
         dial_directly: Callable[[EndpointId, PeerRecord], object],
     ) -> None:
-        self.endpoint: QuicEndpoint | None = None
-        self._config = config
+        self._endpoint = endpoint
+        self._context = context
         self._records = records
         self._book = book
         self._rate_limit = rate_limit
@@ -68,11 +69,6 @@ class PathUpgrades:
         self._rng = rng
         self._searches: dict[EndpointId, _Search] = {}
         self._has_relayed = Bell()
-
-    def configure(self, config: Config) -> None:
-        """Store the new configuration and re-evaluate the path of every open connection."""
-        self._config = config
-        self.upgrade_all()
 
     def upgrade_all(self) -> None:
         """Look for a better path to every connected peer."""
@@ -104,9 +100,7 @@ class PathUpgrades:
     def _by_peer(self, only: EndpointId | None = None) -> dict[EndpointId, list[Connection]]:
         """Return the open connections, oldest first, without the spare ones of gossip."""
         found: dict[EndpointId, list[Connection]] = {}
-        if self.endpoint is None:
-            return found
-        for one in self.endpoint.connections_to(only) if only else self.endpoint.connections:
+        for one in self._endpoint.connections_to(only) if only else self._endpoint.connections:
             peer = self._records.get(one.peer)
             if not one.is_closed and (one.alpn != GOSSIP_ALPN or (peer and one in peer.connections[-1:])):
                 found.setdefault(one.peer, []).append(one)
@@ -121,7 +115,7 @@ class PathUpgrades:
         A move is needed when a path fails, or when ``relay.mode`` prefers the other kind. Attempts back off
         while the current path still works; ``at_once`` resets the backoff.
         """
-        mode, now = self._config.relay.mode, anyio.current_time()
+        mode, now = self._context.config.relay.mode, anyio.current_time()
         if mode in ("disabled", "only") or not self._has_relay(endpoint_id, connections):
             return
         self._has_relayed.ring()
@@ -145,7 +139,7 @@ class PathUpgrades:
 
     def _works(self, connection: Connection, now: float) -> bool:
         answer_s = patience_s(ANSWER_S, connection.rtt_s, 2)
-        quiet_s = keep_alive_s(self._config) * (1 + KEEP_ALIVE_JITTER) + answer_s
+        quiet_s = keep_alive_s(self._context.config) * (1 + KEEP_ALIVE_JITTER) + answer_s
         return now < connection.heard_at + quiet_s and not connection.is_narrow
 
     def _is_due(self, endpoint_id: EndpointId, now: float, *, has_guide: bool, at_once: bool) -> bool:
@@ -179,11 +173,10 @@ class PathUpgrades:
     def _enter_relay(
         self, endpoint_id: EndpointId, moving: list[Connection], working: list[Connection]
     ) -> None:
-        if endpoint := self.endpoint:
-            urls = [*(one.relay_url for one in working if one.relay_url), *self._book.relays(endpoint_id)]
-            addresses = [address for url in urls if (address := endpoint.relay_address(endpoint_id, url))]
-            for connection in moving:
-                connection.try_addresses(addresses)
+        urls = [*(one.relay_url for one in working if one.relay_url), *self._book.relays(endpoint_id)]
+        addresses = [address for url in urls if (address := self._endpoint.relay_address(endpoint_id, url))]
+        for connection in moving:
+            connection.try_addresses(addresses)
 
     def _replace(self, endpoint_id: EndpointId, peer: PeerRecord, connection: Connection, now: float) -> None:
         """Dial a peer directly if it reached us through a relay and does not take part in hole punching.
@@ -195,7 +188,7 @@ class PathUpgrades:
             peer.looks = 0
             return
         is_stuck = connection.path == "relay" and not self._punches.is_mutual(connection)
-        if self._config.relay.mode != "fallback" or not is_stuck or peer.dial or now < peer.look_at:
+        if self._context.config.relay.mode != "fallback" or not is_stuck or peer.dial or now < peer.look_at:
             return
         if now >= connection.established_at + REPLACE_AFTER_S and self._book.hosts(endpoint_id):
             peer.looks += 1

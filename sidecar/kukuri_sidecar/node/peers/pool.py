@@ -76,7 +76,12 @@ class PeerPool(Service):
     """Holds the connections to all peers. Dialling needs ``run`` to be active. Not thread-safe."""
 
     def __init__(
-        self, context: NodeContext, transport: Transport, book: AddressBook, providers: ProviderRegistry
+        self,
+        context: NodeContext,
+        transport: Transport,
+        book: AddressBook,
+        providers: ProviderRegistry,
+        home_relay: Callable[[], str | None] = lambda: None,
     ) -> None:
         config, rng = context.config, context.rng
         self.own_id = context.secret.endpoint_id
@@ -89,8 +94,7 @@ class PeerPool(Service):
         self._instants = Instants(context.wall_ms)
         self._peers = PeerRecords()
         self._fit_tables()
-        self.reputation = Reputation(rng)
-        self.reputation.on_ban = self._banned
+        self.reputation = Reputation(rng, self._banned)
         # Fires when a ban starts or ends, or when the application changes a peer setting such as ``blocked``.
         self.on_opinion: Signal[[]] = Signal()
         self.on_sidecar: Signal[EndpointId] = Signal()  # Fires when a peer first advertises capabilities.
@@ -106,11 +110,14 @@ class PeerPool(Service):
         )
         self.shares = self._eviction.shares
         self.on_opinion.connect(self._eviction.count_chosen)
-        self.admission = PeerAdmission(config, lambda: self._endpoint.peer_count)
-        self._punches = HolePuncher(config, self._rate_limit, context.timer_queue)
+        self.admission = PeerAdmission(config, providers, lambda: self._endpoint.peer_count)
+        self._punches = HolePuncher(
+            config, self._rate_limit, context.timer_queue, lambda: self._endpoint.connections
+        )
         self.hellos = Hellos(context)
         self._upgrades = PathUpgrades(
-            config=config,
+            context=context,
+            endpoint=transport.endpoint,
             records=self._peers,
             book=book,
             rate_limit=self._rate_limit,
@@ -118,15 +125,16 @@ class PeerPool(Service):
             rng=rng,
             dial_directly=self._dial_directly,
         )
-        self._searches = PeerSearches(config=config, learn=self.learn)
-        self.absences = Absences(context, self._peers, book, transport.endpoint)
+        self._searches = PeerSearches(context=context, learn=self.learn)
+        self.absences = Absences(context, self._peers, book, transport.endpoint, home_relay)
         self.narrow_paths = NarrowPaths(transport.endpoint, self.absences.nudges.send)
         self._recovery = StallRecovery(transport, book, self._searches)
         self.waiters = Waiters(self.absences, lambda peer: bool(self._eviction.known_in(peer)))
         self._dials = DialScheduler(
             own_id=self.own_id,
             alpn=GOSSIP_ALPN,
-            config=config,
+            context=context,
+            endpoint=transport.endpoint,
             records=self._peers,
             book=book,
             rate_limit=self._rate_limit,
@@ -139,7 +147,7 @@ class PeerPool(Service):
             unreachable=self._unreachable,
         )
         self._side_dials = SideDials(
-            config=config,
+            context=context,
             endpoint=transport.endpoint,
             records=self._peers,
             book=book,
@@ -158,8 +166,6 @@ class PeerPool(Service):
         )
         self._dial_back = DialBack(self._peers, self._dials, self._punches, context.timer_queue)
         self._own_addresses: Callable[[], Iterable[SocketAddr]] | None = None
-        self._upgrades.endpoint = self._dials.endpoint = transport.endpoint
-        self.admission.registry = providers
         transport.endpoint.on_announced = self._punches.announced
         self.on_punching = self._punches.on_punching
         transport.accept = self.accepted
@@ -243,7 +249,6 @@ class PeerPool(Service):
         self._searches.finder = finder
         if own_addresses:
             self._own_addresses = self._punches.own_addresses = own_addresses
-            self._punches.connections = lambda: self._endpoint.connections
         if explain:
             self._dials.explain = explain
 
@@ -258,17 +263,11 @@ class PeerPool(Service):
             self.absences.end_all()
         self._config = config
         self._fit_tables()
-        for part in (
-            self._dials,
-            self._side_dials,
-            self._searches,
-            self._punches,
-            self._upgrades,
-            self._eviction,
-            self.admission,
-            self.links,
-        ):
-            part.configure(config)
+        self._punches.configure(config)
+        self._upgrades.upgrade_all()
+        self._eviction.configure(config)
+        self.admission.configure(config)
+        self.links.configure(config)
         self.absences.review_pauses()
 
     def _fit_tables(self) -> None:

@@ -38,10 +38,10 @@ class Reputation:
     ``on_ban`` is called when a peer is banned for misbehaving.
     """
 
-    def __init__(self, rng: Rng) -> None:
+    def __init__(self, rng: Rng, on_ban: Callable[[EndpointId], None]) -> None:
         self.opinions = Opinions()
         self.conduct = Score(rng)
-        self.on_ban: Callable[[EndpointId], None] = lambda _: None
+        self._on_ban = on_ban
 
     def of(self, peer: EndpointId) -> Standing:
         """Return a snapshot of the peer's reputation, including its score and any active ban."""
@@ -72,7 +72,7 @@ class Reputation:
         now = anyio.current_time()
         if ban := self.conduct.broke(peer, fault, now, count=count, weight=opinion.weight):
             _log.warning("%s is banned for the %d. time: %s", peer.short(), ban.count, ban.reason)
-            self.on_ban(peer)
+            self._on_ban(peer)
 
     def refused(self) -> tuple[tuple[EndpointId, ...], float]:
         """Return (blocked and banned peers, monotonic time when the next ban expires).

@@ -8,9 +8,9 @@ from typing import Protocol
 import anyio
 
 from kukuri_sidecar.errors import Refused, RelayUnavailable
-from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.discovery.provider import Discovered
 from kukuri_sidecar.node.peers.records import PeerRecord
+from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -37,15 +37,11 @@ class Finder(Protocol):
 class PeerSearches:
     """Looks up peers' addresses and passes the results to ``learn``."""
 
-    def __init__(self, *, config: Config, learn: Callable[[PeerHint, str], bool]) -> None:
+    def __init__(self, *, context: NodeContext, learn: Callable[[PeerHint, str], bool]) -> None:
         self.finder: Finder | None = None
-        self._config = config
+        self._context = context
         self._learn = learn
         self._slots = anyio.Semaphore(PARALLEL_SEARCHES)
-
-    def configure(self, config: Config) -> None:
-        """Apply a changed configuration."""
-        self._config = config
 
     def may_begin(self, peer: PeerRecord) -> bool:
         """Return whether discovery is enabled and could help: a peer that has just refused us was found."""
@@ -65,7 +61,7 @@ class PeerSearches:
         def found(discovered: Discovered) -> None:
             hosts = tuple(HostPort(*address) for address in discovered.addresses)
             self._learn(PeerHint(endpoint_id, hosts, discovered.relay_urls), discovered.provenance)
-            if not hosts and self._config.relay.mode == "disabled":
+            if not hosts and self._context.config.relay.mode == "disabled":
                 relays.add(discovered.provenance)
 
         async with self._slots:

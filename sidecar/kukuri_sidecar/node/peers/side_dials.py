@@ -11,7 +11,6 @@ import anyio
 from kukuri_sidecar.errors import DialTimeout, NoAddresses
 from kukuri_sidecar.net.connection import NOBODY
 from kukuri_sidecar.net.quic import Connection, ConnectionUser, QuicEndpoint
-from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.absences import Absences
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial import Dial
@@ -20,6 +19,7 @@ from kukuri_sidecar.node.peers.eviction import EvictionPolicy
 from kukuri_sidecar.node.peers.protocols import AlpnHandler
 from kukuri_sidecar.node.peers.records import PeerRecords, record_of
 from kukuri_sidecar.node.peers.searches import PeerSearches
+from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.wire.addr import HostPort
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId
@@ -31,7 +31,7 @@ class SideDials:
     def __init__(
         self,
         *,
-        config: Config,
+        context: NodeContext,
         endpoint: QuicEndpoint,
         records: PeerRecords,
         book: AddressBook,
@@ -40,7 +40,7 @@ class SideDials:
         absences: Absences,
         eviction: EvictionPolicy,
     ) -> None:
-        self._config = config
+        self._context = context
         self._endpoint = endpoint
         self._records = records
         self._book = book
@@ -50,10 +50,6 @@ class SideDials:
         self._eviction = eviction
         self._own: set[Connection] = set()  # Those that are not for sharing.
         self._doubted: dict[Connection, float] = {}  # When each was asked for a sign of life.
-
-    def configure(self, config: Config) -> None:
-        """Store the new configuration for future dials."""
-        self._config = config
 
     def find(self, endpoint_id: EndpointId, alpn: str) -> Connection | None:
         """Return the connection, if there is one."""
@@ -84,7 +80,7 @@ class SideDials:
             await running.done.wait()
         if not is_own and (existing := self.find(endpoint_id, alpn)):
             return existing
-        book, mode = self._book, self._config.relay.mode
+        book, mode = self._book, self._context.config.relay.mode
         # The path of a gossip connection is known to work, even through a router that drops other packets.
         places = [(HostPort(*one.address), True) for one in peer.connections if one.address]
         # Without this, a protocol that dials for each stream would run into the limit for unproven addresses.
@@ -113,7 +109,7 @@ class SideDials:
                 places if mode != "only" else (),
                 partial(self._searches.run, endpoint_id) if can_search else None,
                 relay_urls=relays if mode != "disabled" else (),
-                timeout_s=self._config.connect.timeout_ms / 1000,
+                timeout_s=self._context.config.connect.timeout_ms / 1000,
                 is_here=lambda: False,
             )
         except (DialTimeout, NoAddresses) as exc:

@@ -77,10 +77,13 @@ class Rendezvous(Service):
         nearby: LocalNetworkRendezvous,
         peers: PeerPool,
         pkarr: PkarrRendezvous | None = None,
+        *,
+        has_record: Callable[[], bool] = lambda: False,
+        on_found: Callable[[str, float], None] = lambda *_: None,
     ) -> None:
         self.pkarr = pkarr
-        self.has_record: Callable[[], bool] = lambda: False
-        self.on_found: Callable[[str, float], None] = lambda *_: None
+        self.has_record = has_record
+        self.on_found = on_found
         self._context = context
         self._local = local
         self._dht = dht

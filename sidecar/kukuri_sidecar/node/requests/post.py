@@ -9,7 +9,6 @@ import anyio
 
 from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import NotDelivered, PeerBlocked, SidecarError
-from kukuri_sidecar.events import Event
 from kukuri_sidecar.node.direct.messenger import Messenger
 from kukuri_sidecar.node.direct.pending import PendingMessage
 from kukuri_sidecar.node.peers.link import Link
@@ -36,7 +35,6 @@ class CallOwner(Protocol):
     topics: Topics
     header: TopicId
     desks: dict[TopicId, Desk]
-    ask: Callable[[Event], bool]
 
     @property
     def messenger(self) -> Messenger: ...  # noqa: D102

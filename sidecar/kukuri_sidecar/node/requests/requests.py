@@ -7,7 +7,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kukuri_sidecar.errors import ModeMismatch, UnknownTopic
-from kukuri_sidecar.events import Event
 from kukuri_sidecar.net.quic import ConnectionLost
 from kukuri_sidecar.node.direct.carrier import Carrier
 from kukuri_sidecar.node.peers.link import Link
@@ -39,7 +38,6 @@ class Requests(Carrier):
         super().__init__(context, peers, REQUEST_STREAM)
         self.topics = topics
         self.desks: dict[TopicId, Desk] = {}  # Of the topics in which we are a member.
-        self.ask: Callable[[Event], bool] = lambda _event: False  # Emits an event if anybody listens.
         self._exchange: Exchange | None = None
         self._inherited: dict[TopicId, dict[str, Handlers]] = {}
         topics.parts[Place.REQUESTS] = partial(Desk, changed=self._desk_changed, end_served=self._end_served)
@@ -76,9 +74,9 @@ class Requests(Carrier):
         """Return the handlers of all topics, for ``adopt``."""
         return {topic_id: desk.owners for topic_id, desk in self.desks.items()}
 
-    def adopt(self, other: Requests, handlers: dict[TopicId, dict[str, Handlers]]) -> None:
+    def adopt(self, handlers: dict[TopicId, dict[str, Handlers]]) -> None:
         """Take over the handlers of the node that had our former identity."""
-        self.ask, self._inherited = other.ask, handlers
+        self._inherited = handlers
 
     def deliver(self, peer: EndpointId, message: DirectMessage, done: Callable[[bool], None]) -> DirectStatus:
         """Take a note."""

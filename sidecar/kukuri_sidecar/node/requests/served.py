@@ -156,7 +156,11 @@ class Served:
             event = TopicRequestEvent(*head, note.name, note.payload, left_ms, person)
         else:
             event = TopicDirectEvent(*head, note.call_id.hex(), note.payload, person)
-        if owners and not self._service.peers.reputation.refuses(errand.peer) and self._service.ask(event):
+        if (
+            owners
+            and not self._service.peers.reputation.refuses(errand.peer)
+            and self._service.context.host.ask(event)
+        ):
             errand.owners = len(owners)
         else:
             self._reply(errand, NoteKind.DECLINE)

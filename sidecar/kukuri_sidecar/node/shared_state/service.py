@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, cast
 
 import anyio
@@ -34,7 +34,7 @@ POLL_S = 0.005
 
 
 class SharedStates(Replication["Replica", "StateStore"]):
-    """Keeps the shared state of topics. ``has_room(topic id in hex)`` says whether the host takes changes."""
+    """Keeps the shared state of topics."""
 
     PLACE, STREAM, FRAME_BYTES = Place.STATE, STATE_STREAM, MAX_INBOX_BYTES
 
@@ -42,7 +42,6 @@ class SharedStates(Replication["Replica", "StateStore"]):
         self, context: NodeContext, peers: PeerPool, topics: Topics, disk: Disk, sender: HistorySender
     ) -> None:
         super().__init__(context, peers, topics, disk, sender)
-        self.has_room: Callable[[str], bool] = lambda _topic_id: True
         self.backlogged: set[TopicId] = set()  # Where the host writes faster than the disk.
         self.histories: Mapping[TopicId, LocalCopy] = {}
         self._layouts: Layouts | None = None
@@ -126,7 +125,7 @@ class SharedStates(Replication["Replica", "StateStore"]):
         return [file_name(topic.topic_id, "public")] if topic.settings.mode is Mode.SIGNED else []
 
     def _host_has_room(self, topic_id: TopicId) -> bool:
-        return self.has_room(topic_id.hex())
+        return self._context.host.takes_changes(topic_id.hex())
 
     # --- reports -------------------------------------------------------------------------------------------
 

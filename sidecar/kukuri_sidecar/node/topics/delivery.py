@@ -104,7 +104,7 @@ class Delivery(Part):
 
     def has_room(self) -> bool:
         """Return whether the application keeps up with the topic's messages."""
-        return self._around.has_room(self.topic.topic_id.hex())
+        return self.topic.context.host.takes_messages(self.topic.topic_id.hex())
 
     def standing(self, envelope: Envelope) -> Standing:
         """Return what ``deliver_late`` will make of a message."""

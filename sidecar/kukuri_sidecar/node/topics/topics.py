@@ -351,17 +351,9 @@ class Topics(Service):
         private = PRIVATE_TOPICS_SHOW if any(one.keys and not one.keys.is_group for one in topics) else ()
         return (*private, PRESENCE_SHOWS) if any(topic.settings.presence for topic in topics) else private
 
-    def pace_by(self, has_room: Callable[[str], bool]) -> None:
-        """Hold signed messages back while ``has_room(topic id in hex)`` is false."""
-        self._around.has_room = has_room
-
-    def filter_by(self, is_subscribed: Callable[[str], bool]) -> None:
-        """Make no events of fetched messages while ``is_subscribed(topic id in hex)`` is false."""
-        self._around.is_subscribed = is_subscribed
-
     def host_has_room(self, topic_id: TopicId) -> bool:
         """Return whether the host keeps up with the topic's messages."""
-        return self._around.has_room(topic_id.hex())
+        return self._context.host.takes_messages(topic_id.hex())
 
     def known_members(self, topic_id: TopicId) -> Sequence[EndpointId]:
         """Return the peers that are or may be in a topic, our neighbours first."""

@@ -161,7 +161,6 @@ def topic_handle(call: Call, params: TopicHandleParams) -> TopicHandleResult:
     from kukuri_sidecar.node.requests.desk import Handlers
 
     requests, handlers = call.server.node.requests, Handlers(frozenset(params.names), params.messages)
-    requests.ask = call.server.ask
     requests.handle(read_topic_id(params.topic_id, "topic_id"), params.owner, handlers)
     return TopicHandleResult()
 

@@ -58,7 +58,7 @@ async def test_fetched_messages_reach_a_cursor_and_count_where_no_event_is_wante
     author, _, said = await village.talkers(30)
     village.skip(hours=1)
     late = await village.member()
-    late.topics.filter_by(lambda _: False)
+    late.topics._context.host.hears_messages = lambda _: False
     await late.enter()
     reader = Reader(late)
     await late.enter(author)
@@ -84,9 +84,9 @@ async def test_a_full_table_of_cursors_takes_only_one_that_replaces_another(vill
 async def test_a_name_replaces_the_only_cursor_in_the_middle_of_its_past(village: Village) -> None:
     member, said = await writer(village, 3 * STEP_ROWS)
     old = Reader(member, past=True, name="page")
-    member.history.following.has_room = lambda *_: not old.entries
+    member.history._context.host.takes_entries = lambda *_: not old.entries
     await anyio.sleep(1)
-    member.history.following.has_room = lambda *_: True
+    member.history._context.host.takes_entries = lambda *_: True
     new = Reader(member, past=True, name="page")
     await anyio.sleep(1)
     assert (old.payloads, new.payloads) == (said[:STEP_ROWS], said)
@@ -95,11 +95,11 @@ async def test_a_name_replaces_the_only_cursor_in_the_middle_of_its_past(village
 async def test_a_replay_waits_for_a_slow_host_and_live_messages_wait_behind_it(village: Village) -> None:
     a, b, said = await village.talkers(STEP_ROWS + 5)
     reader = Reader(b, past=True)
-    b.history.following.has_room = lambda *_: not reader.entries
+    b.history._context.host.takes_entries = lambda *_: not reader.entries
     a.publish(b"live")
     await anyio.sleep(5)
     assert (b.received[-1], reader.payloads) == (b"live", said[:STEP_ROWS])
-    b.history.following.has_room = lambda *_: True
+    b.history._context.host.takes_entries = lambda *_: True
     await anyio.sleep(1)
     assert reader.payloads == [*said, b"live"]
 
@@ -108,7 +108,7 @@ async def test_a_replay_waits_for_a_slow_host_and_live_messages_wait_behind_it(v
 @pytest.mark.repeated
 async def test_beyond_the_waiting_bytes_only_stored_messages_wait(village: Village, excess: int) -> None:
     a, b, said = await village.talkers(1)
-    b.history.following.has_room = lambda *_: False
+    b.history._context.host.takes_entries = lambda *_: False
     reader = Reader(b, past=True)
     size = MAX_WAITING_BYTES // 256 - ENTRY_BYTES
     stored, passing = [bytes([number]) * size for number in range(255)], b"pq" + bytes(size + excess - 2)
@@ -125,7 +125,7 @@ async def test_beyond_the_waiting_bytes_only_stored_messages_wait(village: Villa
         await anyio.sleep(0.03)
     await until(lambda: passing in b.received)
     assert reader.payloads == [passing] * (excess > 0)
-    b.history.following.has_room = lambda *_: True
+    b.history._context.host.takes_entries = lambda *_: True
     await anyio.sleep(1)
     assert reader.payloads == ([passing, *said, *stored] if excess > 0 else [*said, *stored, passing])
 

@@ -12,7 +12,7 @@ from kukuri_sidecar.wire.ids import TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.history.queries.matching import Filter
-    from kukuri_sidecar.node.history.timeline.cursors import Cursor, HasRoom, TopicCursors
+    from kukuri_sidecar.node.history.timeline.cursors import Cursor, TopicCursors
     from kukuri_sidecar.node.history.timeline.position import Position
     from kukuri_sidecar.node.history.topic_history import TopicHistory
 
@@ -23,7 +23,6 @@ class Following:
     """Opens and closes cursors."""
 
     def __init__(self) -> None:
-        self.has_room: HasRoom = lambda *_: True
         self.topics: dict[TopicId, TopicCursors] = {}
         self._numbers = count(1)
         self._inherited: dict[TopicId, list[Cursor]] = {}
@@ -114,5 +113,5 @@ class Following:
         from kukuri_sidecar.node.history.timeline.cursors import TopicCursors
 
         if topic.topic_id not in self.topics:
-            self.topics[topic.topic_id] = TopicCursors(topic, history, lambda *of: self.has_room(*of))
+            self.topics[topic.topic_id] = TopicCursors(topic, history)
         return self.topics[topic.topic_id]
