@@ -8,6 +8,7 @@ import anyio
 
 from kukuri_sidecar.node.account.driver import NodeDriver
 from kukuri_sidecar.node.replication.unsent import QUIET_S, STEP_S
+from kukuri_sidecar.proto.history.askers import Asker
 from kukuri_sidecar.proto.history.exchange import HistoryMessage
 from kukuri_sidecar.proto.history.handover import Handover
 from kukuri_sidecar.wire.ids import EndpointId
@@ -56,7 +57,7 @@ class Keeping:
         here = {peer for peer in keepers if peer in partners and partners[peer].reconciles}
         self._passes = {peer: one for peer, one in self._passes.items() if peer in here}
         for peer in sorted((self._due & here) - self._passes.keys()):
-            number = 15 << 28 | self._context.rng.getrandbits(27)  # Above those of ``Unsent``.
+            number = Asker.KEEPING.first_number(self._context.rng)
             handover = Handover(state.exchange.store, tuple(state.exchange.KINDS), lambda _: True, number)
             self._passes[peer] = handover, now
             self._due.discard(peer)

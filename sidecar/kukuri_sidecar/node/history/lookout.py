@@ -11,6 +11,7 @@ from msgspec import Struct, field
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.proto.history.askers import Asker
 from kukuri_sidecar.proto.history.exchange import HistoryExchange
 from kukuri_sidecar.proto.history.holdings import Holdings
 from kukuri_sidecar.proto.history.store import Row
@@ -132,7 +133,7 @@ class Lookout:
         if rows is None:
             return self._end(peer, look, now)
         if rows and exchange.partners[peer].reconciles:
-            number = 3 << 30 | self._context.rng.getrandbits(29)  # Pulls and handovers have lower ones.
+            number = Asker.LOOKOUT.first_number(self._context.rng)
             look.holdings = Holdings(self._store, (row.position for row in rows), number)
         elif rows:
             asked: dict[bytes, bytes] = {message_id(row.content): row.position for row in rows}

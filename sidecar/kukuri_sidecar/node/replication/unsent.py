@@ -9,6 +9,7 @@ from typing import Protocol
 import anyio
 
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.proto.history.askers import Asker
 from kukuri_sidecar.proto.history.exchange import REFRESH_S, REPEAT_S, HistoryExchange, HistoryMessage
 from kukuri_sidecar.proto.history.handover import LOOK_AGAIN_S, Handover, Lack
 from kukuri_sidecar.wire.ids import EndpointId
@@ -191,7 +192,7 @@ class Unsent:
         kinds = tuple(kind for kind in exchange.KINDS if exchange.store.rows(kind, *bounds, 1))
 
         def begin() -> Handover:
-            number = 7 << 29 | self._context.rng.getrandbits(28)  # All other questions have lower ones.
+            number = Asker.UNSENT.first_number(self._context.rng)
             return Handover(exchange.store, kinds, lambda row: row.position in positions, number, bounds)
 
         while self._sent < until:

@@ -6,6 +6,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from itertools import accumulate
 
+from kukuri_sidecar.proto.history.askers import PROOF_NUMBERS
 from kukuri_sidecar.proto.history.limits import ANSWER_BYTES, MAX_MESSAGES
 from kukuri_sidecar.proto.history.store import END, Row, Shown, Store
 from kukuri_sidecar.wire.history import (
@@ -33,7 +34,6 @@ from kukuri_sidecar.wire.reconcile import (
 RELEASED_PAGE_BYTES = 3_500
 PAGE_BYTES = 28_000
 ANSWER_ROWS = 1_024  # This ends an answer whose entries are all too large for the asker.
-PROOF_NUMBERS = 1 << 31  # Surveys from this number up ask whether we hold what the asker has written.
 
 
 def outline(store: Store, survey: Survey, vouched: Shown | None = None) -> Outline:

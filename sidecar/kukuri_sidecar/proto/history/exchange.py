@@ -19,6 +19,7 @@ from msgspec import Struct, field
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.history import answers
+from kukuri_sidecar.proto.history.askers import Asker
 from kukuri_sidecar.proto.history.fetch import Fetch
 from kukuri_sidecar.proto.history.handover import Handover, may_have_own
 from kukuri_sidecar.proto.history.pull import MAX_OPEN_SURVEYS, AllPass, Pull, one_by_one
@@ -355,7 +356,7 @@ class HistoryExchange(Struct):
 
     def _hand_over(self, peer: EndpointId, partner: _Partner, now: float) -> Survey | None:
         if partner.handover is None:
-            number = answers.PROOF_NUMBERS | self.rng.getrandbits(30)  # A pull's numbers are lower.
+            number = Asker.LEAVE.first_number(self.rng)
             partner.handover = Handover(self.store, self.KINDS, self._is_own, number)
         handover = partner.handover
         if handover.is_done or now < handover.due_at or not self.lines.may_send(peer, is_asked=True):
