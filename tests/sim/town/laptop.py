@@ -93,7 +93,8 @@ class Laptop:
         )
         with self._running():
             sidecar.node = await self.program.module("node.node").Node.open(options, self._emit)
-            sidecar.node.context.host.ask = lambda question: self._emit(question) or True
+            if hasattr(sidecar.node.context, "host"):  # Releases up to 0.9.0 ask the server instead.
+                sidecar.node.context.host.ask = self._ask
             await self.town.tasks.start(sidecar.run)
         return self
 
@@ -135,6 +136,7 @@ class Laptop:
         server = SimpleNamespace(node=self.sidecar.node, has_node=True, emit=self._emit)
         server.configure = server.node.live_config.apply
         server.feed = SimpleNamespace(missed_of=lambda topic_id: 0)  # ``events`` loses none.
+        server.ask = self._ask
         call = self.program.module("rpc.call").Call(server, 1)
         with self._running():
             result = self.program.module("rpc.methods").contract()[method](call, params)
@@ -164,6 +166,10 @@ class Laptop:
     def _emit(self, event):
         self.events.append(event)
         self.on_event(event)
+
+    def _ask(self, question):
+        self._emit(question)
+        return True
 
     @contextmanager
     def _running(self):
