@@ -16,7 +16,7 @@ from kits.group_kit import admitted, contents, founded, invited, level, signed
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.groups.log_file import NOTE, RECEIPT, SWEPT
-from kukuri_sidecar.node.groups.membership import _read
+from kukuri_sidecar.node.groups.log_saver import read_log
 from kukuri_sidecar.node.topics.invitation import PREFIX, decode_invitation
 from kukuri_sidecar.node.topics.inviting import accept
 from kukuri_sidecar.proto.group import private
@@ -141,7 +141,7 @@ def _saved_entries(data: bytes) -> None:
     entries = [script.piece() for _ in range(4)]
     receipts = Receipts(owner)
     # Saved records are trusted, and `group_log` covers them.
-    for one in _read(owner, None, [one for one in entries if one[:1] in (SWEPT, NOTE, RECEIPT)])[2]:
+    for one in read_log(owner, None, [one for one in entries if one[:1] in (SWEPT, NOTE, RECEIPT)])[2]:
         receipts.note(one[:32], owner.log.past_of([one[32:]]))
     assert all(peer in owner.roster.active and receipts.is_heard(entry) for peer, entry in receipts.fresh)
 

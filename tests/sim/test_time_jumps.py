@@ -146,10 +146,10 @@ async def test_a_group_does_not_spin_if_its_wait_for_a_keeper_ends_during_a_save
         (node,) = await machines.start(tasks, 1)
         await node.groups.create("friends")
         (group,) = (node.groups.of(one.topic_id) for one in node.topics.list(None) if one.topic_id != TOPIC)
-        group._is_saving, group._exchange._keeper_until = True, anyio.current_time() + 1
+        group.saver.is_saving, group._exchange._keeper_until = True, anyio.current_time() + 1
         group._pump(anyio.current_time())
         clock.jump(35)
         await machines.check_deadlines()
-        group._appended(group.access.saved, None)
+        group.saver._appended(group.saver.saved, None)
         assert not group._exchange.awaits_keeper
         tasks.cancel_scope.cancel()

@@ -113,7 +113,7 @@ class NodeDriver:
             if not topic.is_left:
                 await _save(topic)
         for one in list(memberships.values()):
-            if one.access.saved < len(one.group.log.entries) and not one.topic.is_left:
+            if not (one.is_log_saved or one.topic.is_left):
                 await one.commit()
             one.conversations.update()  # A key may have been lent, or a device released.
         for room, link in plan.promises:

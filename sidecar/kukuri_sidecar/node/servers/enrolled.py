@@ -333,7 +333,7 @@ class Enrolled:
             or any(
                 not one.is_writable or one.database.has_commit_failed for one in (history.store, state.store)
             )
-            or node.groups.open[group_id].access.trouble is not None
+            or node.groups.open[group_id].saver.trouble is not None
         )
 
     def _has_used_quota(self, group_id: TopicId) -> bool:
@@ -350,11 +350,13 @@ class Enrolled:
         return bool(keepers) and membership.group.device.endpoint_id not in keepers
 
     async def _await_admission(self, row: Row) -> None:
-        membership = self._node.groups.open.get(row.group_id)
+        groups = self._node.groups.open
+        membership = groups.get(row.group_id)
         with anyio.move_on_after(WAIT_S):
             while membership and not membership.group.is_in and self.rows.get(row.group_id) is row:
-                await membership.changed.wait()
-                await anyio.sleep(0.01)  # The event stays set once the group is released.
+                if groups.get(row.group_id) is membership:
+                    await membership.changed.next()
+                await anyio.sleep(0.01)  # A released group rings no more, and its row goes a moment later.
         while self.rows.get(row.group_id) is row:
             with _logged():
                 if membership and membership.group.is_in:
