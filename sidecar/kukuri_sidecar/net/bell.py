@@ -34,25 +34,28 @@ class Bell:
 
     async def wait(self, timeout_s: float = inf, *, deadline: float = inf) -> bool:
         """Wait for a ring unless there has been one, and use it up. Return False if none has come in time."""
-        await self._sleep(timeout_s, deadline)
-        is_rung = self.is_rung
-        self.clear()
-        return is_rung
+        event = self._event
+        await _sleep(event, timeout_s, deadline)
+        if event is self._event:  # Otherwise another waiter has used it up, and a later ring must stay.
+            self.clear()
+        return event.is_set()
 
     async def next(self, timeout_s: float = inf, *, deadline: float = inf) -> bool:
         """Wait for a ring from now on. Return False if none has come in time."""
         self.clear()
-        return await self._sleep(timeout_s, deadline)
+        event = self._event
+        await _sleep(event, timeout_s, deadline)
+        return event.is_set()
 
     async def until(self, is_true: Callable[[], object]) -> None:
         """Return when ``is_true()``, which is asked now and after each ring."""
         while not is_true():
             await self.next()
 
-    async def _sleep(self, timeout_s: float, deadline: float) -> bool:
-        if timeout_s == deadline == inf:  # Transfers wait for each packet, and a scope has its cost.
-            await self._event.wait()
-            return True
-        with anyio.CancelScope(deadline=min(deadline, anyio.current_time() + timeout_s)) as scope:
-            await self._event.wait()
-        return not scope.cancelled_caught
+
+async def _sleep(event: anyio.Event, timeout_s: float, deadline: float) -> None:
+    if timeout_s == deadline == inf:  # Transfers wait for each packet, and a scope has its cost.
+        await event.wait()
+        return
+    with anyio.CancelScope(deadline=min(deadline, anyio.current_time() + timeout_s)):
+        await event.wait()

@@ -68,10 +68,9 @@ class Good:
 async def plugin(factory: Factory) -> AsyncIterator[ProviderRegistry]:
     registry = ProviderRegistry()
     async with anyio.create_task_group() as tasks:
-        change = registry.next_change
         tasks.start_soon(Plugin(Entry(factory), registry, US).run)
         with anyio.fail_after(10):
-            await change.wait()
+            await registry.changed.next()
         yield registry
         tasks.cancel_scope.cancel()
 

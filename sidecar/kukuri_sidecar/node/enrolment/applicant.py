@@ -16,6 +16,7 @@ from kukuri_sidecar.node.direct.messenger import Messenger
 from kukuri_sidecar.node.enrolment.choice import Choice
 from kukuri_sidecar.node.enrolment.removals import has_removed_keeper
 from kukuri_sidecar.node.enrolment.roll import Roll
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.groups.membership import Membership
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.topics.joining import Joining
@@ -45,24 +46,24 @@ class Applicant:
         self.invite_to_home: Invite | None = None  # Set while the account is unlocked.
         self._groups, self._messenger, self._roll = groups, messenger, roll
         self._answers: dict[TopicId, dict[EndpointId, Answer]] = {}
-        self._woken = anyio.Event()
+        self._woken = Bell()
         self._surveyed: set[TopicId] = set()
         self._is_resting, self._is_hurried = False, True
 
     @property
     def is_busy(self) -> bool:
         """Whether a keeper is being asked, or is about to be."""
-        return self._woken.is_set() or not self._is_resting
+        return self._woken.is_rung or not self._is_resting
 
     def wake(self) -> None:
         """Ask without further delay, also those who have refused."""
         self._is_hurried = True
-        self._woken.set()
+        self._woken.ring()
 
     def attend(self, topic_ids: set[TopicId]) -> None:
         """Take the groups that have too few keepers, or one that may have lost them."""
         self._surveyed = topic_ids
-        self._woken.set()
+        self._woken.ring()
 
     def is_refused(self, topic_id: TopicId) -> bool:
         """Return whether a keeper has answered the latest offer of a group, and has not taken it."""
@@ -105,15 +106,14 @@ class Applicant:
             repeats = self._is_hurried or anyio.current_time() >= retry_at
             if repeats:
                 retry_s, retry_at = FIRST_RETRY_S if self._is_hurried else min(2 * retry_s, LAST_RETRY_S), inf
-            self._woken, self._is_resting, self._is_hurried = anyio.Event(), False, False
+            self._woken.clear()
+            self._is_resting = self._is_hurried = False
             if not await self._ask_for_all(repeats=repeats):
                 retry_s, retry_at = FIRST_RETRY_S, inf
             elif retry_at == inf:
                 retry_at = anyio.current_time() + retry_s * (1 - self._groups.context.rng.random() / 4)
             self._is_resting = True
-            with anyio.CancelScope(deadline=retry_at) as rest:
-                await self._woken.wait()
-            if rest.cancelled_caught:
+            if not await self._woken.wait(deadline=retry_at):
                 retry_at = -inf
 
     async def _ask_for_all(self, *, repeats: bool) -> bool:

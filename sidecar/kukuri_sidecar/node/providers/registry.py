@@ -67,13 +67,12 @@ class _ProviderCall(Struct):
 class ProviderRegistry(Service):
     """Tracks custom discovery providers and our pending requests to them. Use it only from the event loop.
 
-    Whenever a provider is added, replaced or removed, the ``on_change`` signal fires and the ``next_change``
-    event is set.
+    Whenever a provider is added, replaced or removed, the ``on_change`` signal fires and ``changed`` rings.
     """
 
     def __init__(self) -> None:
         self.on_change: Signal[[]] = Signal()
-        self.next_change = anyio.Event()
+        self.changed, self.changes = Bell(), 0
         self._providers: dict[str, _Provider] = {}
         self._pending: dict[int, _ProviderCall] = {}
         self._last_id = 0
@@ -233,8 +232,8 @@ class ProviderRegistry(Service):
 
     def _has_changed(self) -> None:
         self.on_change()
-        self.next_change.set()
-        self.next_change = anyio.Event()
+        self.changes += 1
+        self.changed.ring()
 
     def _begin(self, call: _ProviderCall) -> None:
         request_id, name = call.asked.request_id, call.asked.provider

@@ -57,7 +57,7 @@ class ProviderScheme:
         first_pauses = iter(FIRST_PAUSES_S)
         own_id = self._peers.own_id
         while True:
-            change = self._registry.next_change
+            changes = self._registry.changes
             ticket = self._own_ticket()
             self._counters.lookups += bool(self._registry.names("rendezvous"))
             self.stopwatch.restart()
@@ -77,5 +77,6 @@ class ProviderScheme:
                 pause = CALM_INTERVAL_S
             else:
                 pause = next(first_pauses, EAGER_INTERVAL_S)
-            with anyio.move_on_after(pause * (1 + JITTER * (self._rng.random() - 0.5))):
-                await change.wait()
+            pause *= 1 + JITTER * (self._rng.random() - 0.5)
+            if changes == self._registry.changes:  # Otherwise a provider has changed while we asked.
+                await self._registry.changed.next(pause)
