@@ -4,7 +4,8 @@ from asyncio import sleep
 
 from kits.account_kit import members, until
 from kits.group_kit import NOW_MS
-from kukuri_sidecar.proto.group.applications import applied, ticket_at
+from kukuri_sidecar.proto.group.applications import applied
+from kukuri_sidecar.proto.group.asking import ticket_at
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.keys import SecretKey

@@ -6,7 +6,7 @@ from hashlib import sha256
 from random import Random
 
 from kits.group_kit import NOW_MS, admitted, founded, level
-from kukuri_sidecar.proto.group.applications import ticket_at
+from kukuri_sidecar.proto.group.asking import ticket_at
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import Application, Request

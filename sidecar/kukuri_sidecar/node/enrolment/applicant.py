@@ -12,11 +12,11 @@ import anyio
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.direct.messenger import Messenger
 from kukuri_sidecar.node.enrolment.choice import Choice
 from kukuri_sidecar.node.enrolment.removals import has_removed_keeper
 from kukuri_sidecar.node.enrolment.roll import Roll
-from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.groups.membership import Membership
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.topics.joining import Joining

@@ -108,7 +108,9 @@ class SavedAccess(GroupAccess):
         """Return whether the epoch to write under is on its way to the disk."""
         group, saver = self._group, self._saver
         with suppress(SidecarError):  # ``require_writer`` raises it.
-            return group.can_write and group.log.by_id[group.epoch()].index >= saver.saved and not saver.trouble
+            return (
+                group.can_write and group.log.by_id[group.epoch()].index >= saver.saved and not saver.trouble
+            )
         return False
 
     def require_writer(self) -> None:

@@ -6,8 +6,6 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from math import inf
 
-import anyio
-
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters

@@ -70,6 +70,10 @@ class Keyring:
             return []
         return [name for name in reversed(self.epochs.values()) if name not in self.secrets]
 
+    def door_secret(self, salt: bytes) -> SecretKey:
+        """Return the key that opens applicants' greetings. They and keepers have only its public half."""
+        return SecretKey(derive(self.secrets[self._log.group_id], b"door" + salt))
+
     def uncovered(self, epoch: bytes, devices: Iterable[bytes]) -> list[bytes]:
         """Return the devices for which the log has no box of an epoch."""
         named = {

@@ -165,8 +165,7 @@ def _is_approval(grant: Grant) -> bool:
 
 def _approved_at(group: Group, door: bytes) -> set[bytes]:
     """Return the devices that came by a door. No record names it, but their tickets derive from it."""
-    from kukuri_sidecar.proto.group.applications import ticket_at
-    from kukuri_sidecar.proto.group.asking import public_key
+    from kukuri_sidecar.proto.group.asking import public_key, ticket_at
     from kukuri_sidecar.wire.group_log import Admit
 
     approvals = filter(_is_approval, group.log.grants.values())
