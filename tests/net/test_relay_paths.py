@@ -45,6 +45,7 @@ class Side:
             token_for=lambda _: None,
             changed=self.wake,
         )
+        self.paths.may_call = lambda _url: True
         self.paths.may_reach = lambda _url, ip: ip in ("127.0.0.1", "::1")
 
     def receive(self, batch: list[Datagram]) -> None:
@@ -91,6 +92,20 @@ async def exchange(one: Side, two: Side, url: str) -> None:
         while not one.received:
             await one.changed.wait()
     assert one.received == [(b"and back", to_two)]
+
+
+async def test_no_relay_is_called_until_somebody_allows_it() -> None:
+    side = Side(ONE)
+    side.paths = RelayPaths(
+        ONE,
+        random.SystemRandom(),
+        receive=side.receive,
+        proxy_for={}.get,
+        token_for={}.get,
+        changed=side.wake,
+    )
+    async with running(side) as address:
+        assert side.paths.link(f"http://{address}/") is None
 
 
 async def test_datagrams_travel_both_ways() -> None:

@@ -73,7 +73,7 @@ class RelayPaths:
         # The URLs of the relays that stay connected even when idle: our home relay, or the candidates for it.
         self.kept: Sequence[str] = ()
         # Judges a relay's URL before we look up its name, or stay connected to it.
-        self.may_call: Callable[[str], bool] = lambda _url: True
+        self.may_call: Callable[[str], bool] = lambda _url: False
         # Judges (relay URL, one of its IP addresses) before we connect there.
         self.may_reach: Callable[[str, str], bool] = lambda _url, _ip: False
         self.bytes_sent = self.bytes_received = 0  # these count datagram payloads, without relay framing
