@@ -23,13 +23,17 @@ class RpcStatus(Struct, frozen=True):
 
 
 class Host(Struct):
-    """Topics are named by their id in hex. The defaults stand for a server, which has no host."""
+    """The node's questions to its host, which name a topic by its id in hex.
 
-    # Whether it keeps up with a topic's messages, its changes of state, and the entries of a cursor.
+    The defaults stand for a server, which has no host.
+    """
+
+    # Whether it keeps up with a topic's messages, and with its changes of state.
     takes_messages: Callable[[str], bool] = lambda _topic: True
     takes_changes: Callable[[str], bool] = lambda _topic: True
+    # Whether the reader of a named or unnamed cursor can take a live or a stored entry.
     takes_entries: Callable[[str, str | None, bool], bool] = lambda _topic, _cursor, _is_live: True
     hears_messages: Callable[[str], bool] = lambda _topic: True  # If not, fetched ones make no events.
-    hand_over: HandOver = lambda _event, _done: False
+    hand_over: HandOver = lambda _event, _done: False  # Passes on a direct message if anybody listens.
     ask: Callable[[Event], bool] = lambda _event: False  # Emits an event if anybody listens.
     status: Callable[[], RpcStatus] = RpcStatus

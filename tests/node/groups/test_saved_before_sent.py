@@ -1,4 +1,4 @@
-"""No record leaves a device before its disk has it, or a kill would leave peers with what the signer lacks."""
+"""No record leaves a device before its disk has it, or after a kill its signer would not know it."""
 
 from asyncio import sleep
 from contextlib import contextmanager
