@@ -29,7 +29,6 @@ from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Entry, Log
 from kukuri_sidecar.wire.group_log import encode_record
-from kukuri_sidecar.wire.ids import EndpointId
 
 PAUSE_S = 2.5  # After a failed write, ``save`` does nothing for this long.
 
@@ -69,7 +68,7 @@ class LogSaver:
         while self.is_saving and self.saved < size:
             await (self._write_ended.next() if may_cancel else self._writer.drained())
 
-    def save_receipts(self, receipts: Sequence[tuple[EndpointId, Entry]]) -> None:
+    def save_receipts(self, receipts: Sequence[tuple[bytes, Entry]]) -> None:
         """Note that these devices hold these records."""
         if receipts and self._file and not self._is_released:
             contents = [RECEIPT + peer + entry.id for peer, entry in receipts]

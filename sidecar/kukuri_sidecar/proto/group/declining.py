@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from kukuri_sidecar.errors import LimitReached, LocalProtocolError
 from kukuri_sidecar.proto.group.log import ENTRY_BYTES, Log
-from kukuri_sidecar.proto.rulings import Rulings
+from kukuri_sidecar.proto.group.rulings import Rulings
 from kukuri_sidecar.wire.group_keys import MAX_DECLINE_BYTES
 from kukuri_sidecar.wire.group_log import MAX_PARENTS, Record, Share, encode_record
 from kukuri_sidecar.wire.rulings import MAX_DECLINED, Decline, as_share
