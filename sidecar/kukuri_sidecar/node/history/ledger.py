@@ -83,11 +83,6 @@ class Source(Struct):
     evicted: int = 0
     evicted_ms: int = 0
 
-    @property
-    def is_unbroken(self) -> bool:
-        """Whether all numbers from ``low`` to ``high`` are stored."""
-        return self.count == self.high - self.low + 1
-
     def spans(self, number: bytes) -> bool:
         """Return whether an entry with this source and number can be stored."""
         return self.low <= int.from_bytes(number[-4:]) <= self.high

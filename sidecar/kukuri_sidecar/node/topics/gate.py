@@ -40,13 +40,13 @@ class Gate:
         if not link.connection.is_closed and link is not self._links.get(link.peer):
             link.finish()  # An open stream would keep a spare connection from closing.
 
-    def hold(self, link: Link, frame: Frame) -> bool:
-        """Keep a frame until the peer's proof arrives; return False if it is dropped instead."""
+    def hold(self, link: Link, frame: Frame) -> None:
+        """Keep a frame until the peer's proof arrives, unless it is a Disconnect or the queue is full."""
         if frame.is_last:
-            return False
+            return
         if link.peer not in self.waiting:
             self.prove(link)
-        return self.waiting.add(link.peer, frame)
+        self.waiting.add(link.peer, frame)
 
     def admit(self, link: Link, bodies: Sequence[bytes]) -> list[bytes]:
         """Check the proofs among received frames, and return the other frames that follow a valid one."""

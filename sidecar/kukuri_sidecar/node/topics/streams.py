@@ -36,14 +36,10 @@ Told: TypeAlias = DeliveryMessage | Capability | ShownSettings
 
 
 class StreamCounters(Struct):
-    """Counters for ``metrics.get``; they only grow."""
+    """Counts of gossip frames; they only grow."""
 
     frames_in: int = 0
     frames_out: int = 0
-    undecodable: int = 0  # Counts the frames and peer address records that could not be decoded.
-    invalid_ids: int = 0  # Counts the invalid endpoint ids (Ed25519 keys) in received HyParView messages.
-    oversize: int = 0  # Counts the outgoing messages dropped for exceeding the frame size limit.
-    undelivered: int = 0  # Counts frames dropped because the peer was unreachable or too slow.
 
 
 class _LinkState(Struct):
@@ -178,14 +174,13 @@ class TopicStreams:
 
     def unlinked(self, link: Link) -> None:
         """Forget a connection."""
-        self.counters.undelivered += link.dropped + len(link.held)
         self._dirty.pop(link, None)
         if not self._links.get(link.peer):
             self._copy_takers.discard(link.peer)
 
     def give_up_dial(self, peer: EndpointId) -> None:
         """Drop the frames that wait for a connection to the peer."""
-        self.counters.undelivered += len(self._waiting.take(peer))
+        self._waiting.take(peer)
 
     def give_up_proofs(self, peer: EndpointId) -> None:
         """Drop the frames that wait for the peer to prove a key."""
@@ -300,13 +295,11 @@ class TopicStreams:
 
     def _may_push(self, state: _LinkState) -> bool:
         """Limit the rate of our own signed messages to a released sidecar."""
-        is_allowed = state.speaks or not state.has_heard_hello or state.signed_rate.take(anyio.current_time())
-        self.counters.undelivered += not is_allowed
-        return is_allowed
+        return state.speaks or not state.has_heard_hello or state.signed_rate.take(anyio.current_time())
 
     def _queue(self, link: Link, item: Frame) -> None:
         if (gate := self._gates.get(item.topic_id)) and link not in gate.proven:
-            self.counters.undelivered += not gate.hold(link, item)
+            gate.hold(link, item)
             return
         link.queue(item)
         self._dirty[link] = None
@@ -314,9 +307,7 @@ class TopicStreams:
     def _wait_for(self, peer: EndpointId, item: Frame) -> bool:
         # ``is_last`` marks a Disconnect frame. We do not dial a peer just to disconnect from it.
         if item.is_last or not self._peers.want(peer):
-            self.counters.undelivered += 1
             return False
         gate = self._gates.get(item.topic_id)
-        if not (gate.waiting if gate else self._waiting).add(peer, item):
-            self.counters.undelivered += 1
+        (gate.waiting if gate else self._waiting).add(peer, item)
         return True

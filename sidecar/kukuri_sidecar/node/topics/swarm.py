@@ -227,7 +227,6 @@ class Swarm(StreamHandler):
             try:
                 message = self._without_invalid_ids(decode(body))
             except DecodeError as exc:
-                self.counters.undecodable += 1
                 # An error at offset 0 is not penalized: it means an unknown message type, perhaps from a
                 # newer version.
                 if exc.offset:
@@ -370,7 +369,6 @@ class Swarm(StreamHandler):
         try:  # The frame is encoded once and shared by all receivers.
             data = frame(encode(message), self.streams.max_frame_bytes(effect.topic_id))
         except DecodeError:
-            self.counters.oversize += 1
             return
         if isinstance(message, Gossip):
             receipts = tuple(self._owner.receipts(effect.topic_id, message.id))
@@ -404,7 +402,6 @@ class Swarm(StreamHandler):
         try:
             learned = decode_peer_data(data)
         except DecodeError:
-            self.counters.undecodable += 1
             return
         hosts = tuple(HostPort(*address) for address in learned.addresses)
         relays = (learned.relay_url,) if learned.relay_url else ()
@@ -418,7 +415,6 @@ class Swarm(StreamHandler):
                 self.pump()  # The frames before it may make the peer a neighbour, or be what it asks about.
                 self._owner.told(link.peer, topic_id, message)
         except DecodeError:
-            self.counters.undecodable += 1
             self._peers.reputation.report(link.peer, Fault.MALFORMED)
 
     def _without_invalid_ids(self, message: GossipMessage) -> GossipMessage | None:
@@ -428,7 +424,6 @@ class Swarm(StreamHandler):
                 return message if self._valid((peer,)) else None
             case Shuffle(origin, nodes, ttl):
                 if not is_valid_endpoint_id(origin):
-                    self.counters.invalid_ids += 1
                     return None
                 return Shuffle(origin, self._valid(nodes), ttl)
             case ShuffleReply(nodes):
@@ -438,6 +433,4 @@ class Swarm(StreamHandler):
     def _valid(self, nodes: tuple[PeerWithData, ...]) -> tuple[PeerWithData, ...]:
         # Limit the number of ids, because validating each takes 45 us.
         looked_at = nodes[:MAX_NODES_PER_MESSAGE]
-        valid = tuple(node for node in looked_at if is_valid_endpoint_id(node.endpoint_id))
-        self.counters.invalid_ids += len(looked_at) - len(valid)
-        return valid
+        return tuple(node for node in looked_at if is_valid_endpoint_id(node.endpoint_id))

@@ -94,13 +94,10 @@ class TopicCounters(Struct):
     duplicates: int = 0
     rejected: int = 0  # Payloads that the ``accept`` callback refused; they are not delivered or forwarded.
     spoofed: int = 0  # Payloads dropped because their hash differs from their message id.
-    bytes_delivered: int = 0
     grafts_sent: int = 0
-    grafts_received: int = 0
     # Grafts ignored because the peer exceeded its rate or requested the same payload too often.
     grafts_refused: int = 0
     prunes_sent: int = 0
-    prunes_received: int = 0
     announced: int = 0  # ids received in IHave messages
     announced_ignored: int = 0  # announced ids that were ignored because a limit was reached
     broken_promises: int = 0  # Grafts that were not answered with the payload in time

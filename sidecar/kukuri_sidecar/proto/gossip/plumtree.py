@@ -270,7 +270,6 @@ class PlumTree:
                 self._missing.drop(message_id, unwanted)
             return
         counters.delivered += 1
-        counters.bytes_delivered += len(content)
         if hops is not None:
             self.seen.add(digest, now)
             self._steer(message_id, content, now)
@@ -345,7 +344,6 @@ class PlumTree:
 
     def graft(self, sender: EndpointId, message: Graft, now: float, out: list[GossipEffect]) -> None:
         """Handle a Graft: make ``sender`` eager, and send it the requested payload if that is cached."""
-        self._counters.grafts_received += 1
         if message == _SEND_ALL:
             self._trees.forget(sender)
         elif message.id is not None and (sender in self.eager or sender in self.lazy):
@@ -361,7 +359,6 @@ class PlumTree:
 
     def prune(self, sender: EndpointId) -> None:
         """Handle a Prune: make ``sender`` lazy, because it already gets the payloads from another peer."""
-        self._counters.prunes_received += 1
         self._to_lazy(sender)
 
     # --- timers and resource usage -----------------------------------------------------------------------

@@ -109,10 +109,7 @@ LocalEffect: TypeAlias = SendMulticast | EndpointFound | EndpointGone
 class LocalCounters(Struct):
     """Cumulative counts of mDNS messages."""
 
-    questions: int = 0  # Number of queries that we sent.
-    answers: int = 0  # Number of answers and announcements that we sent.
     received: int = 0  # Number of received messages that concern iroh and passed the rate limit.
-    undecodable: int = 0
     dropped: int = 0  # Number of received messages that the rate limit dropped.
 
 
@@ -180,7 +177,6 @@ class LocalCore:
             if self._answer is not None:
                 families = [None] if None in self._families else list(self._families)
                 out += [SendMulticast(self._answer, family) for family in families]
-                self.counters.answers += len(families)
                 self._announced_at = now
                 most = min(len(self.cache) + 1, MAX_EXTRA_DELAYS * ENOUGH_ANSWERS)
                 self._extra_delay_s = ANSWER_DELAY_S * (most // ENOUGH_ANSWERS)
@@ -217,7 +213,6 @@ class LocalCore:
         try:
             message = decode(datagram.data)
         except DecodeError:
-            self.counters.undecodable += 1
             return []
         if message.is_question:
             self._schedule_answer(":" in datagram.sender, now)
@@ -248,7 +243,6 @@ class LocalCore:
         had_one = self._answer is not None
         self._answer = None if record is None else encode_record(record)
         if self._answer is not None:
-            self.counters.answers += 1
             self._announced_at = now
             if self._answer_at < inf:
                 self._finish_query(now)  # This announcement also answers the pending query.
@@ -256,7 +250,6 @@ class LocalCore:
         return [SendMulticast(encode_goodbye(self._own_id))] if had_one else []
 
     def _ask(self, now: float) -> SendMulticast:
-        self.counters.questions += 1
         self._asked_at = now
         self._wanted = {peer: until for peer, until in self._wanted.items() if now < until}
         salt = self._rng.getrandbits(8 * TAG_BYTES).to_bytes(TAG_BYTES, "big")

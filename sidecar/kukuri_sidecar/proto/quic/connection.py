@@ -157,7 +157,6 @@ class ConnectionCore:
         quic, paths = self._quic, self._paths
         is_other_path = paths.dial is not None and address != paths.dial.selected
         if is_other_path and not paths.accepts(address, now):
-            self._table.counters.foreign_address += len(run)
             return
         may_move = is_other_path and self.phase is Phase.LIVE
         newest = quic.newest_packet if may_move else -1
@@ -667,10 +666,6 @@ class ConnectionCore:
         table.events.append(Established(self))
         table.events += self._held
         self._held = []
-        if self.inbound:
-            table.counters.accepted += 1
-        else:
-            table.counters.dialled += 1
 
     def _attempt_error(self) -> SidecarError:
         if self._is_late or self.lost().reason == TIMED_OUT:

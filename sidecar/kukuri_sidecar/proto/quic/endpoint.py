@@ -97,8 +97,6 @@ class EndpointCore:
         run_owner: ConnectionCore | None = None
         run_address: Address | None = None
         for data, address in batch:
-            counters.datagrams_in += 1
-            counters.bytes_in += len(data)
             if len(data) < MIN_RESET_BYTES:
                 counters.malformed += 1
                 continue
@@ -274,9 +272,7 @@ class EndpointCore:
                     out += flight
                 if connection.is_over:
                     self._finish(connection, flight, now)
-        counters = self.counters
-        counters.datagrams_out += len(out)
-        counters.bytes_out += sum(len(data) for data, _ in out)
+        self.counters.datagrams_out += len(out)
         return out
 
     def deadline(self) -> float:
@@ -388,12 +384,10 @@ class EndpointCore:
                 connection.add_cid(quic.host_cid)
                 self._table.dirty[connection] = None
                 return
-            self.counters.dials_failed += 1
             self._events.append(DialFailed(connection, connection.dial_error()))
         elif connection.phase is Phase.LIVE:
             lost = connection.lost()
             self._table.live -= 1
-            self.counters.closed += 1
             self.counters.idle_timeouts += lost.kind is LossKind.IDLE
             self._events.append(Closed(connection, lost))
         else:
