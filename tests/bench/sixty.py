@@ -1,9 +1,9 @@
-"""`make bench-sixty`: a sealed profile with an account, a keeper and 60 groups, beside 0.8.0. Linux.
+"""`make bench-sixty`: a sealed profile with an account, a keeper and 60 groups, beside the last release.
 
     make bench-sixty [ARGS="--sizes small --only start search --without-release"]
 
 Both run from their sources, as does 0.7.0, which sets the budget of the first screen. A row has the CPU
-seconds since the start, and the peak memory. The frozen program takes a few MB more: see --binary.
+seconds since the start, and the peak memory. The frozen program takes a few MB more: see --binary. Linux.
 """
 
 from __future__ import annotations

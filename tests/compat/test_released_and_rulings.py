@@ -1,4 +1,4 @@
-"""Releases store every ruling without knowing it, and so hear the removals that follow."""
+"""Releases store every ruling, up to 0.8.0 without knowing it, and so hear the removals that follow."""
 
 from asyncio import sleep
 
@@ -34,10 +34,14 @@ def membership(device):
     return device.laptop.sidecar.node.groups.open[bytes.fromhex(device.topic_id)]
 
 
-@pytest.mark.last_release
+@pytest.mark.parametrize(
+    "commit",
+    [released.TENTH, pytest.param(released.LAST, marks=pytest.mark.last_release)],
+    ids=lambda commit: commit[:7],
+)
 @in_town
-async def test_a_released_keeper_and_member_pass_rulings_on_and_hear_the_next_removal(town):
-    ada, old = await founder(town), released_program(released.LAST)
+async def test_a_released_keeper_and_member_pass_rulings_on_and_hear_the_next_removal(town, commit):
+    ada, old = await founder(town), released_program(commit)
     keeper, member = await start(town, program=old), await guest(town, ada, program=old)
     invitation = (await ada.call("topic.invite", role="keeper"))["invitation"]
     keeper.topic_id = await keeper.laptop.join(invitation=invitation, presence=None)
@@ -64,4 +68,9 @@ async def test_a_released_keeper_and_member_pass_rulings_on_and_hear_the_next_re
         assert membership(one).group.log.by_id.keys() >= group.log.by_id.keys()
         assert membership(one).group.roster.active.keys() == group.roster.active.keys()
     assert (await ben.call("group.members"))["admins_only"]
-    assert await send(member, {})  # Only its own sidecar could refuse.
+    if commit == released.TENTH:
+        assert await send(member, {})  # Only its own sidecar could refuse.
+    else:
+        with pytest.raises(old.module("errors").NotPermitted) as refused:
+            await send(member, {})
+        assert refused.value.details["ruling"] == "read_only"

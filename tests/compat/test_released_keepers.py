@@ -1,4 +1,4 @@
-"""Enrolment between our members and keepers and those of 0.7.0 and 0.8.0, and one folder under both."""
+"""Enrolment between our members and keepers and those of 0.7.0 and later, and one folder under both."""
 
 from asyncio import sleep
 from types import SimpleNamespace
@@ -28,7 +28,10 @@ from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 pytestmark = pytest.mark.long
-both = pytest.mark.parametrize("commit", [released.NINTH, released.TENTH], ids=["0.7.0", "0.8.0"])
+with_enrolment = pytest.mark.parametrize(
+    "commit", released.ALL[released.ALL.index(released.NINTH) :], ids=lambda commit: commit[:7]
+)
+without_marks = pytest.mark.parametrize("commit", [released.NINTH, released.TENTH], ids=["0.7.0", "0.8.0"])
 
 
 def install(laptop, program):
@@ -80,21 +83,21 @@ async def gets_news(served, topic, ben, photo):
     assert (await fetch(ben, topic, photo), await findings(ben, topic)) == (b"a rose", [])
 
 
-@both
+@with_enrolment
 @in_town
 async def test_released_members_enrol_with_our_keeper(town, commit):
     served = await open_keeper(town)
     await gets_news(served, *await leave_news(town, served, program=released_program(commit)))
 
 
-@both
+@with_enrolment
 @in_town
 async def test_our_members_enrol_with_a_released_keeper(town, commit):
     served = await released_keeper(town, released_program(commit))
     await gets_news(served, *await leave_news(town, served))
 
 
-@both
+@without_marks
 @in_town
 async def test_we_mark_a_released_keepers_groups_and_a_released_member_claims_one(town, commit):
     served = await released_keeper(town, program := released_program(commit))
@@ -110,7 +113,7 @@ async def test_we_mark_a_released_keepers_groups_and_a_released_member_claims_on
 
 
 @in_town
-async def test_the_last_release_serves_a_marked_folder_and_what_it_changes_outranks_the_marks(town):
+async def test_0_8_0_serves_a_marked_folder_and_what_it_changes_outranks_the_marks(town):
     program, served = released_program(released.TENTH), await open_keeper(town)
     ada, folder = await app(town, served), served.laptop._profile
     banned, allowed, own = [await enrolled(ada, served) for _ in range(3)]
