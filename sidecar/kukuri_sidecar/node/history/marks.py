@@ -1,11 +1,12 @@
 """Marks our stored messages as acked when a neighbour shows that it has them, and tells the host.
 
 For what was just sent, the neighbours give verdicts. ``lookout`` finds all others.
+The comparison behind ``unsent`` may be faster than both, so it reports what it finds to ``shown``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from heapq import heappop, heappush
 from typing import Literal
 
@@ -13,13 +14,15 @@ import anyio
 
 from kukuri_sidecar.events import TopicPublishedEvent
 from kukuri_sidecar.node.history.files import MAX_IN_FLIGHT
-from kukuri_sidecar.node.history.lookout import Lookout
+from kukuri_sidecar.node.history.lookout import STEP_S, Lookout
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.exchange import HistoryExchange
 from kukuri_sidecar.wire.delivery import Flaw
 from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.hashes import message_id
+from kukuri_sidecar.wire.history import TIME_BYTES
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 from kukuri_sidecar.wire.reconcile import Kind
 
@@ -28,6 +31,7 @@ AGAIN_S, LATEST_ASK_S = 0.5, 4.0  # The interval between repetitions doubles fro
 SMALL_BATCH = 8  # A larger one goes to a single neighbour at first, as one verdict is enough.
 # Delivery can supply a sent message for 2 minutes, even if the history has evicted it; the rest is transit.
 IN_FLIGHT_S = 150.0
+MARKED_AT_ONCE = 256  # Each mark is an event, and a subscription holds 4,096 of those.
 
 
 class Marks:
@@ -84,6 +88,27 @@ class Marks:
     def seen(self, peer: EndpointId, name: MessageId, number: bytes) -> None:
         """Note that a neighbour has a message. If that has a receipt, the receipt tells the host."""
         self._seen(peer, [(name, number)])
+
+    def shown(self, peer: EndpointId, positions: Iterable[bytes]) -> Iterator[float]:
+        """Mark and report the messages that a neighbour has stored, and yield the pauses between batches.
+
+        This waits neither for the queue nor for a receipt, as the host is about to hear that they are sent.
+        """
+        store, own_id = self._store, self._context.secret.endpoint_id
+        own = (one for one in positions if one.startswith(own_id, TIME_BYTES))
+        unmarked = sorted(one for one in own if one[TIME_BYTES:] not in store.acked)
+        for at in range(0, len(unmarked), MARKED_AT_ONCE):
+            if at:
+                yield STEP_S
+            start, numbers = store.start(), dict[MessageId, bytes]()
+            for position in unmarked[at : at + MARKED_AT_ONCE]:
+                for row in store.rows(Kind.MESSAGE, position, position + b"\0", 1):
+                    if row.content and position >= start:  # Older ones are not compared.
+                        numbers[message_id(row.content)] = position[TIME_BYTES:]
+            self._topic.queue.note_acked(numbers)
+            for name in numbers:
+                self._topic.part(Delivery).receipts.conclude(peer, self._topic.topic_id, name)
+            self._seen(peer, numbers.items())
 
     def settled(self, name: MessageId, envelope: Envelope, is_acked: bool) -> bool:
         """Take the outcome of a receipt; return whether the message can still be delivered."""

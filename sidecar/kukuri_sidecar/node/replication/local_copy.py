@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Iterable
 
 import anyio
 
@@ -60,6 +61,10 @@ class LocalCopy(ABC):
     def own_rows(self, after: int, limit: int) -> OwnRows:
         """Look for what this device has written, except read marks, among the next entries by arrival."""
 
+    def mark_shown(self, peer: EndpointId, positions: set[bytes]) -> Iterable[float]:
+        """Note that a neighbour holds these entries, as far as we still have them. Yield any pauses."""
+        return ()
+
     @abstractmethod
     def save_sent(self, arrival: int) -> None:
         """Remember that our entries up to this arrival number are elsewhere."""
@@ -97,6 +102,7 @@ class LocalCopy(ABC):
     def changed(self) -> None:
         """Have the file flushed within a second."""
         self.unsent.look()
+        self.unsent.news.ring()
         self._disk.on_change()
         self._disk.on_change_in(self.topic.topic_id)
         self._disk.book(self._flush_booked)
@@ -129,6 +135,7 @@ class LocalCopy(ABC):
         for key in (self, self.store, self.unsent):
             self._context.timer_queue.cancel(key)
         self.catch_up.release()
+        self.unsent.news.ring()
         async with self._lock:
             await self.store.database.writer.drained()
             self.store.is_readable = False  # A late call must not open the file again.

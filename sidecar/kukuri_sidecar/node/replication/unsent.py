@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from math import inf
 from typing import Protocol
 
 import anyio
 
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.askers import Asker
 from kukuri_sidecar.proto.history.exchange import REFRESH_S, REPEAT_S, HistoryExchange, HistoryMessage
@@ -41,6 +42,7 @@ class Copy(Protocol):
     @property
     def is_writing(self) -> bool: ...  # noqa: D102
     def own_rows(self, after: int, limit: int) -> OwnRows: ...  # noqa: D102
+    def mark_shown(self, peer: EndpointId, positions: set[bytes]) -> Iterable[float]: ...  # noqa: D102
     def save_sent(self, arrival: int) -> None: ...  # noqa: D102
     def wake(self) -> None: ...  # noqa: D102
 
@@ -59,6 +61,7 @@ class Unsent:
         """Every entry of ours with an arrival number up to ``sent`` is known to be elsewhere."""
         self._copy, self._context, self.ask = copy, copy.topic.context, ask
         self.watcher: Watcher | None = None
+        self.news = Bell()  # It rings when ``exists`` may have changed, or a new ``hurry`` would help.
         self._sent, self._read_rows = sent, 0
         self._steps: Iterator[float] | None = None
         self._handovers: dict[EndpointId, Handover] = {}
@@ -115,12 +118,17 @@ class Unsent:
         self._began_at = anyio.current_time()
         self.look()
         self._book(NEXT_PEER_S)
+        self.news.ring()
 
     def hurry(self) -> None:
         """Compare without long pauses for a moment, as the host waits."""
         self._awaited_until = anyio.current_time() + REPEAT_S
         self.look()
         self._book(0.0)
+
+    async def wait(self) -> None:
+        """Wait for news, but only so long that the caller can renew its ``hurry`` in time."""
+        await self.news.next(REPEAT_S / 2)
 
     def take(self, peer: EndpointId, message: HistoryMessage) -> bool:
         """Return whether a frame is the answer to a question of ours."""
@@ -153,6 +161,7 @@ class Unsent:
     def _advance(self, arrival: int, *, is_news: bool = False) -> None:
         if self._copy.is_whole and arrival > self._sent:  # A read that has failed finds no rows.
             self._sent = arrival
+            self.news.ring()
             if is_news or self._read_rows >= SAVED_ROWS:
                 self._read_rows = 0
                 self._copy.save_sent(self._sent)
@@ -178,14 +187,15 @@ class Unsent:
                 own, until = self._read(until)
                 positions.update(position for _, position in own)
                 yield STEP_S
-            if positions:
-                yield from self._compare(positions, until)
+            if positions and (peer := (yield from self._compare(positions, until))):
+                # The marks come first, so that nothing that counts as sent is still called queued.
+                yield from self._copy.mark_shown(peer, positions)
             self._advance(until, is_news=bool(positions))
             self._handovers = {}
             yield STEP_S if until < last else QUIET_S
 
-    def _compare(self, positions: set[bytes], until: int) -> Iterator[float]:
-        """Go on until one neighbour has shown those of these entries that we still have."""
+    def _compare(self, positions: set[bytes], until: int) -> Generator[float, None, EndpointId | None]:
+        """Return the first neighbour to show all of these entries that are left, or None if none is left."""
         exchange, bounds = self._copy.exchange, (min(positions), max(positions) + b"\0")
         self._began_at = first_at = anyio.current_time()
         stepped_at: dict[EndpointId, float] = {}
@@ -207,7 +217,7 @@ class Unsent:
             wait_s, pause_s = inf, min(max(LOOK_AGAIN_S, age_s / 4), REPEAT_S if is_awaited else QUIET_S)
             for rank, (peer, handover) in enumerate(self._handovers.items()):
                 if handover.is_done:
-                    return
+                    return peer
                 due_at = max(handover.due_at, stepped_at[peer] + pause_s * handover.repeats)
                 if handover.repeats and not self._is_eager(peer, now):  # Its disk may recover without a word.
                     lacked_s = stepped_at[peer] - max(first_at, exchange.partners[peer].came_at)
@@ -227,3 +237,4 @@ class Unsent:
                         exchange.offer_again(now)
                         self._copy.wake()
             yield wait_s
+        return None

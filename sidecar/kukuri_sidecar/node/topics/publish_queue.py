@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Container
 from math import inf
 from typing import Literal
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.events import Emit, TopicPublishedEvent
@@ -22,7 +24,8 @@ MAX_STORED_BYTES = 4 << 20  # Limit on those that are in a history for ever.
 class QueuedMessage(Struct, frozen=True):
     """A message that waits for a neighbour until ``expires_at`` (monotonic seconds).
 
-    If ``is_stored``, it is in the topic's history too.
+    If ``is_stored``, it is in the topic's history too. If ``is_acked``, a neighbour has fetched it from
+    there and the host knows, so it is sent for the other members and not reported again.
     """
 
     message_id: MessageId
@@ -30,6 +33,7 @@ class QueuedMessage(Struct, frozen=True):
     series: Series
     expires_at: float
     is_stored: bool = False
+    is_acked: bool = False
 
 
 class Queue:
@@ -102,6 +106,12 @@ class Queue:
             self._arm(inf)
         return message
 
+    def note_acked(self, names: Container[MessageId]) -> None:
+        """Set ``is_acked`` for those of these messages that are queued."""
+        self._messages = deque(
+            replace(one, is_acked=True) if one.message_id in names else one for one in self._messages
+        )
+
     def withdraw(self, name: MessageId, state: Literal["expired", "failed", "stored"]) -> bool:
         """Remove a message and report ``state``; return False if it is not queued."""
         for index, message in enumerate(self._messages):
@@ -130,7 +140,8 @@ class Queue:
 
     def _end(self, message: QueuedMessage, state: Literal["expired", "failed", "stored"]) -> None:
         self._count(message, -1)
-        self._emit(TopicPublishedEvent(self._topic_id.hex(), message.message_id.hex(), state, 0))
+        if not message.is_acked:
+            self._emit(TopicPublishedEvent(self._topic_id.hex(), message.message_id.hex(), state, 0))
 
     def _count(self, message: QueuedMessage, sign: int) -> None:
         if message.is_stored:

@@ -168,6 +168,12 @@ class Receipts:
             receipt.note_sent(peer)
             self._count(receipt, peer, flaw)
 
+    def conclude(self, peer: EndpointId, topic_id: TopicId, message_id: bytes) -> None:
+        """Count a neighbour that has stored the message, and wait for no further verdicts."""
+        for receipt in tuple(self.of(topic_id, message_id)):
+            receipt.verdicts[peer] = None
+            self._settle(receipt)
+
     def ask(self, peer: EndpointId, topic_id: TopicId, ids: Sequence[bytes]) -> None:
         """Ask for verdicts with the next batch, if the neighbour gives any."""
         if self._streams.speaks(peer):

@@ -391,17 +391,13 @@ async def topic_sync(call: Call, params: TopicSyncParams) -> TopicSyncResult:
 
 
 async def _wait_for_sync(node: Node, topic_id: TopicId, *, sent: bool) -> None:
-    import anyio
-
-    from kukuri_sidecar.proto.history.handover import LOOK_AGAIN_S
-
     while copies := _copies(node, topic_id):
         if behind := [one.catch_up for one in copies if one.catch_up.synced is None]:
             await behind[0].changed()
         elif unsent := [one.unsent for one in copies if sent and await one.unsent.exists()]:
             for one in unsent:
                 one.hurry()
-            await anyio.sleep(LOOK_AGAIN_S)
+            await unsent[0].wait()
         else:
             for copy in copies if sent else ():
                 await copy.settle()  # The answer must also hold after a kill.
