@@ -561,7 +561,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   readonly adminsOnly: boolean;
   /** The ruling that keeps this device from posting, or null. */
   readonly ruling: "read_only" | "admins_only" | null;
-  /** The former members whose messages are hidden. */
+  /** The former members whose messages and personal keys are hidden. */
   readonly hidden: string[];
   /** It needs the option `state`, or an invitation to a room with it. */
   readonly state: SharedState<Value, ValueIn>;
@@ -662,7 +662,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   remove(id: string, options?: RemoveOptions): Promise<Notes>;
   /** Returns the note that `remove` would give, and changes nothing. */
   previewRemove(id: string, options?: RemoveOptions): Promise<Notes>;
-  /** Shows the messages of one of `hidden` again. The person stays removed. */
+  /** Shows the messages and personal keys of one of `hidden` again. The person stays removed. */
   unhide(id: string): Promise<Notes>;
   /** Forbids a member to write, or with `false` allows it again. An old or modified app can still write. */
   setReadOnly(id: string, readOnly?: boolean): Promise<Notes>;

@@ -199,6 +199,7 @@ export class State {
       return this.#setFull(event.full);
     }
     const named = event.entries.map(({ key }) => key).filter(isNameKey);
+    if (event.entries.length === 0) void this.#room.names.reload(); // Any key may have changed, as after a hiding.
     if (named.length > 0) void this.#room.names.refresh(named);
     for (const key of named) if (key.startsWith("~")) this.#room.emit(NAMED, key.slice(1, key.indexOf("/")));
     if (this.#watches.size === 0 && !this.#room.hears("state")) return;

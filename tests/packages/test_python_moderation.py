@@ -143,6 +143,25 @@ def test_messages_go_and_come_with_each_hiding_and_unhiding(has_profile, tmp_pat
         assert retracted.empty()
 
 
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_watcher_follows_the_hiding_of_personal_keys(client):
+    with club(client) as (host, ada, _, ben):
+        spammer, avatar, watcher = ben.person, f"{ben.state.mine}avatar", host.do(ada.state.watch)
+
+        def comes_to(*keys):
+            while [one.key for one in host.do(watcher.get, DEADLINE_S)] != list(keys):
+                pass
+
+        ben.state.set_many({"title": "Club", avatar: "pills"})
+        comes_to("title", avatar)
+        for _ in range(2):
+            host.do(ada.remove, spammer, hide_messages=True)
+            assert host.do(ada.state.get, avatar) is None
+            comes_to("title")
+            host.do(ada.unhide, spammer)
+            comes_to("title", avatar)
+
+
 @pytest.mark.long
 def test_a_loop_over_private_messages_tells_when_to_count_them_again():
     with club() as (_, ada, _, ben):

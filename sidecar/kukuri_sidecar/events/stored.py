@@ -183,7 +183,8 @@ class StateChangedEvent(Event, tag="state.changed"):
         int,
         Meta(
             description="Numbers the topic's `state.changed` events, starting at 1 in each process. If a "
-            "number is skipped, list the entries again."
+            "number is skipped, list the entries again. That happens when a group hides or unhides a person, "
+            "whose personal keys are in no event while hidden."
         ),
     ]
     entries: Annotated[

@@ -404,6 +404,8 @@ class NodeState:
                     one["key"] for one in event.get("entries", ()) if NAME_KEYS.fullmatch(one["key"])
                 ]:
                     yield from room.names.refresh(named)
+                elif event.get("entries") == []:  # Any key may have changed, as after a hiding.
+                    yield from room.names.reload()
             else:
                 room.hear(event)
             while not self._has_room(room, is_live):
