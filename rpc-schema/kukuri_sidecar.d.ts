@@ -1261,7 +1261,7 @@ export interface GroupRemoveParams {
   endpoint_id: string;
   /** true: remove only this device. false: remove its person, with all their devices. Default: false. */
   device_only?: boolean;
-  /** true: also hide all that the person has written, and what arrives later, until `group.unhide`. Only an admin can, also for somebody who has gone, but not with `device_only`. Default: false. */
+  /** true: also hide the person's messages and personal keys, and those that arrive later, until `group.unhide`. Only an admin can, also for somebody who has gone, but not with `device_only`. Default: false. */
   hide_messages?: boolean;
   /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
@@ -2471,7 +2471,7 @@ export interface StateChangedEvent {
   type: "state.changed";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** Numbers the topic's `state.changed` events, starting at 1 in each process. If a number is skipped, list the entries again. */
+  /** Numbers the topic's `state.changed` events, starting at 1 in each process. If a number is skipped, list the entries again. That happens when a group hides or unhides a person, whose personal keys are in no event while hidden. */
   version: number;
   /** The changes, to be applied in order. One write is never split over two events. */
   entries: Array<StateChange>;
@@ -3825,7 +3825,7 @@ export interface Methods {
   "group.set_read_only": { params: GroupSetReadOnlyParams; result: GroupChangeResult };
   /** Let only admins post, or everybody again. Only an admin can. */
   "group.set_admins_only": { params: GroupSetAdminsOnlyParams; result: GroupChangeResult };
-  /** Show a hidden person's messages again. The person stays removed. Only an admin can. */
+  /** Show a hidden person's messages and personal keys again. The person stays removed. Only an admin can. */
   "group.unhide": { params: GroupUnhideParams; result: GroupChangeResult };
   /** Let in somebody of `join_requests`, who need not be online. Only an admin can. */
   "group.approve": { params: GroupApproveParams; result: GroupChangeResult };

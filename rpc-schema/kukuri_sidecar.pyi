@@ -1169,7 +1169,7 @@ class GroupRemoveParams(TypedDict, total=False):
     device_only: bool
     """true: remove only this device. false: remove its person, with all their devices."""
     hide_messages: bool
-    """true: also hide all that the person has written, and what arrives later, until `group.unhide`. Only an admin can, also for somebody who has gone, but not with `device_only`."""
+    """true: also hide the person's messages and personal keys, and those that arrive later, until `group.unhide`. Only an admin can, also for somebody who has gone, but not with `device_only`."""
     dry_run: bool
     """true: change nothing, and return the `note` as far as it is known within 2 s."""
 
@@ -2280,7 +2280,7 @@ class StateChangedEvent(EventHeader, total=False):
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     version: Required[int]
-    """Numbers the topic's `state.changed` events, starting at 1 in each process. If a number is skipped, list the entries again."""
+    """Numbers the topic's `state.changed` events, starting at 1 in each process. If a number is skipped, list the entries again. That happens when a group hides or unhides a person, whose personal keys are in no event while hidden."""
     entries: Required[list[StateChange]]
     """The changes, to be applied in order. One write is never split over two events."""
 
@@ -3643,7 +3643,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["group.unhide"], /, *, timeout_s: float = ..., **params: Unpack[GroupUnhideParams]
     ) -> GroupChangeResult:
-        """Show a hidden person's messages again. The person stays removed. Only an admin can."""
+        """Show a hidden person's messages and personal keys again. The person stays removed. Only an admin can."""
     @overload
     def __call__(
         self, method: Literal["group.approve"], /, *, timeout_s: float = ..., **params: Unpack[GroupApproveParams]
@@ -4135,7 +4135,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["group.unhide"], /, *, timeout_s: float = ..., **params: Unpack[GroupUnhideParams]
     ) -> GroupChangeResult:
-        """Show a hidden person's messages again. The person stays removed. Only an admin can."""
+        """Show a hidden person's messages and personal keys again. The person stays removed. Only an admin can."""
     @overload
     async def __call__(
         self, method: Literal["group.approve"], /, *, timeout_s: float = ..., **params: Unpack[GroupApproveParams]
