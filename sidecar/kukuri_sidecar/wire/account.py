@@ -18,8 +18,9 @@ from kukuri_sidecar.wire.private_message import box, decode_boxed, encode_boxed
 MAX_KEYS = 1_024  # A device copies this many sealed keys of each author.
 SEALED_KEY_BYTES = 258
 QUESTION_BYTES = 64
+ASKS, DEFERS = b"asks", b"defers"  # The values of an ``applying`` entry.
 _NAME = re.compile(
-    rb"(room|label|former)/([0-9a-f]{64})|(key|copy|link|release)/([0-9a-f]{64})/([0-9a-f]{64})"
+    rb"(room|label|former|applying)/([0-9a-f]{64})|(key|copy|link|release)/([0-9a-f]{64})/([0-9a-f]{64})"
 )
 
 KNOWN_BYTES = 8  # Ours: a false match only makes a removal report one more group as pending.

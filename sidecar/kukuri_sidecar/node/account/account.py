@@ -293,6 +293,22 @@ class Account:
         rules.work()
         return rules.removal(device), notes()
 
+    def should_defer(self, room: TopicId) -> bool:
+        """Return whether a join by an invitation that needs approval should send no request."""
+        return self._rules.should_defer(room)
+
+    def awaited(self, room: TopicId) -> list[EndpointId]:
+        """Return the device that asks for a group's approval in place of this one, if there is one."""
+        return [EndpointId(device)] if (device := self._rules.awaited(room)) else []
+
+    def awaited_note(self, room: TopicId) -> Note | None:
+        """Return the note that names ``awaited``."""
+        return self._rules.awaited_note(room)
+
+    def split_from(self, room: TopicId) -> list[EndpointId]:
+        """Return the devices that are another person than this one in a group."""
+        return list(map(EndpointId, self._rules.split_from(room)))
+
     async def add_room(self, room: TopicId) -> None:
         """Share a local group, or enter an offered one."""
         self._checked().add(room)

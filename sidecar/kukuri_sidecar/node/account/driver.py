@@ -132,6 +132,10 @@ class NodeDriver:
                     await membership.conversations.secure()
                 membership.use_keys(membership.group.keys.with_person(seed))
                 await _save(membership.topic)
+        for room in plan.asks:
+            if membership := memberships.get(TopicId(room)):
+                self._service.ask_now(TopicId(room))
+                await _save(membership.topic)
 
     async def use_lent_keys(self) -> None:
         """Wait until the private messages that the secret opens are readable without it."""

@@ -75,6 +75,8 @@ class Accounts(Service):
                 self._hide(None)  # This start has finished a leave.
             if home := self._groups.topics.hidden:
                 self._start(home)
+            else:
+                self._stop_deferring()
             task_status.started()
             await anyio.sleep_forever()
 
@@ -158,6 +160,12 @@ class Accounts(Service):
                     await topics.leave(home.topic_id)
         finally:
             self._hide(None)
+            self._stop_deferring()
+
+    def _stop_deferring(self) -> None:
+        """Without an account there is no device to wait for."""
+        for room in self._groups.open:
+            self._groups.ask_now(room)
 
     def _hide(self, home: TopicId | None) -> None:
         self._groups.topics.hidden, self._events.home = home, home.hex() if home else None

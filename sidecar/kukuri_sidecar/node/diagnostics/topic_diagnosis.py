@@ -68,6 +68,8 @@ class TopicDiagnosis:
     ) -> None:
         context = node.context
         self.of_enrolment: list[Finding] = []
+        self.awaited: list[EndpointId] = []  # The account's device that asks for approval in our place.
+        self.split_from: list[EndpointId] = []  # The account's devices that are another person here.
         self._node, self._insight, self._topic, self._standing = node, insight, topic, standing
         self._around = ProbeContext(context.secret.endpoint_id, node, context.rng, context.wall_ms)
         self._unknown_guests = unknown_guests
@@ -132,9 +134,11 @@ class TopicDiagnosis:
         if guests := self._unknown_guests():
             yield finding("invitation_unknown", guests)
         if certain := self._certain():
-            yield from map(finding, certain)
+            yield from (finding(one, self.awaited if one == "other_device_asks" else ()) for one in certain)
         else:
             yield from self._connection_findings()
+        if self.split_from:
+            yield finding("persons_differ", self.split_from)
         if narrow := [
             peer for peer in topic.join.neighbors if (one := node.peers.connection(peer)) and one.is_narrow
         ]:
@@ -181,6 +185,7 @@ class TopicDiagnosis:
             "working_offline" if self._node.context.config.offline else None,
             None if self._topic.is_open else "paused",
             _SHUT_OUT.get(self._standing()) or (_ANSWERED.get(applicant.request) if applicant else None),
+            "other_device_asks" if self.awaited else None,
         ]
         return [code for code in codes if code]
 

@@ -6,5 +6,6 @@ entries and the saved *ledger* with what should be, and does what is missing. So
 
 ``home`` reads who is in the account, and ``paper`` changes that. ``survey`` gathers what a device knows.
 ``sharing`` writes its entries, ``entering`` picks its way into a group, and ``removing`` shuts devices out.
+``applying`` lets only one device ask for a group's approval.
 ``status`` explains the result, and ``core`` puts these together for a ``driver``.
 """

@@ -17,9 +17,10 @@ from kukuri_sidecar.errors import (
     UnknownMember,
     UnknownTopic,
 )
+from kukuri_sidecar.notes import Note
 from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.group.account import applying, removing, sharing, status
 from kukuri_sidecar.proto.group.account import home as homes
-from kukuri_sidecar.proto.group.account import removing, sharing, status
 from kukuri_sidecar.proto.group.account.driver import Driver, Plan
 from kukuri_sidecar.proto.group.account.entering import Entering
 from kukuri_sidecar.proto.group.account.paper import Paper
@@ -84,8 +85,10 @@ class Account:
         if ledger.is_recovering and not all(map(homes.is_recovery, homes.members(self.home.log))):
             ledger.is_recovering = not self._driver.has_caught_up(self.home.log.group_id)
         survey, plan.is_waiting = self._survey(), ledger.is_recovering
+        applying.find_due(survey, plan)
         if survey.is_member and not ledger.is_recovering:
             removing.sweep(survey)
+            self._follow_approved(survey)
             self._entering.work(survey, plan)
             sharing.publish(survey, plan)
         return plan
@@ -189,6 +192,22 @@ class Account:
         self._leaving.pop(room, None)
         self._set_state(survey, room, "waiting")
 
+    def should_defer(self, room: bytes) -> bool:
+        """Return whether a join by an invitation that needs approval should send no request."""
+        return applying.should_defer(self._survey(), bytes(room))
+
+    def awaited(self, room: bytes) -> bytes | None:
+        """Return the device that asks for a group's approval in place of this one."""
+        return applying.awaited(self._survey(), bytes(room))
+
+    def awaited_note(self, room: bytes) -> Note | None:
+        """Return the note that names ``awaited``."""
+        return applying.note(self._survey(), bytes(room))
+
+    def split_from(self, room: bytes) -> list[bytes]:
+        """Return the devices that are another person than this one in a group."""
+        return self._survey().split_from(bytes(room))
+
     def leaving(self, room: bytes) -> None:
         """Note that the host leaves a group. Save the ledger before the group is left."""
         survey, room = self._survey(), bytes(room)
@@ -240,6 +259,13 @@ class Account:
                 ):
                     group.lent_key = SecretKey(paper.open(key)[KEY_BYTES:])
         return survey
+
+    def _follow_approved(self, survey: Survey) -> None:
+        """By opening the invitation, the host has taken back an earlier leave."""
+        for room, group in survey.groups.items():
+            is_due = group.defers and room not in self._leaving and applying.inside(survey, room)
+            if is_due and survey.state_of(room, survey.own_id) == "left" and applying.awaited(survey, room):
+                self._set_state(survey, room, "waiting")
 
     def _set_state(self, survey: Survey, room: bytes, state: Literal["waiting", "left"]) -> None:
         report = self.ledger.rooms.get(room) or replace(survey.best_report(room), has_key=False)

@@ -48,4 +48,5 @@ class Plan(Struct):
     entries: dict[bytes, bytes | None] = field(default_factory=dict)  # Our personal keys; None deletes.
     joins: list[Join] = field(default_factory=list)
     keys: dict[bytes, bytes] = field(default_factory=dict)  # By room: a person's key to store; empty: erase.
+    asks: list[bytes] = field(default_factory=list)  # The rooms whose deferred request is to go out.
     is_waiting: bool = False  # Whether time, a contact or catching up can bring more work.

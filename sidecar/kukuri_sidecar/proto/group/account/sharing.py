@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.proto.group import bound_links
+from kukuri_sidecar.proto.group.account import applying
 from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.proto.group.account.home import paper_id
 from kukuri_sidecar.proto.group.account.removing import cleared
@@ -75,6 +76,7 @@ def publish(survey: Survey, plan: Plan) -> None:
                 with suppress(LimitReached):  # The other device goes on showing that it has no link.
                     entries[name] = _link(survey, room, device, survey.written.get(name), plan)
         entries[encode_name("room", room)] = encode_report(report)
+    entries.update(applying.entries(survey, plan))  # Last, so that a report of `in` is written before.
     plan.entries = {name: value for name, value in entries.items() if survey.written.get(name) != value}
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Literal, NamedTuple
 
 from kukuri_sidecar.notes import Note
-from kukuri_sidecar.proto.group.account import removing
+from kukuri_sidecar.proto.group.account import applying, removing
 from kukuri_sidecar.proto.group.account.home import DeviceStanding
 from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
 from kukuri_sidecar.proto.group.group import PERSON_LEFT, Group
@@ -42,7 +42,9 @@ HELD = Note(
 )
 SPLIT = Note(
     "persons_differ",
-    "the account's devices are different persons here: leave the group on one, and add it there again",
+    "the account's devices were let in separately, and are different persons here: while a member is online, "
+    "leave the group on the devices of one person, which erases their private messages, and call "
+    "account.add there",
 )
 STRANGER = Note(
     "removed_device_stays", "a removed device is still here as another person: ask an admin to remove it"
@@ -175,6 +177,8 @@ def _room_note(survey: Survey, room: bytes) -> Note | None:
             return INVITED_AGAIN if survey.is_member and survey.later_keys(room) else SHUT_OUT
         if group.standing == "declined":
             return DECLINED
+        if not applying.inside(survey, room) and (note := applying.note(survey, room)):
+            return note
         if group.standing == "waiting" and group.own_application():
             return AWAITS_APPROVAL
         if survey.is_member and removing.targets(survey, group):
@@ -200,7 +204,7 @@ def _room_note(survey: Survey, room: bytes) -> Note | None:
 
 def _wait_note(survey: Survey, room: bytes) -> Note:
     group = survey.groups.get(room)
-    if group and group.standing == "waiting":
+    if group and group.standing == "waiting" and not group.defers:
         return NOBODY if survey.paper else NO_MEMBER
     if group and group.standing in ("full", "in_doubt"):
         return _refused(group)
@@ -208,4 +212,6 @@ def _wait_note(survey: Survey, room: bytes) -> Note:
         return KEY_REFUSED
     if survey.devices.get(survey.own_id) == "held":
         return HELD
+    if len({survey.reports[room][one].person for one in applying.inside(survey, room)}) > 1:
+        return SPLIT  # Neither person links a further device.
     return NO_LINK if room in survey.keys else NO_KEY

@@ -41,6 +41,7 @@ class Survey:
         self.present = {one for one, standing in self.devices.items() if standing in ("active", "held")}
         self.reports: dict[bytes, dict[bytes, Report]] = {}  # By room and device.
         self.links: dict[bytes, list[bytes]] = {}  # The sealed links for this device, by room.
+        self.applying: dict[bytes, dict[bytes, bytes]] = {}  # ASKS or DEFERS, by room and device.
         self.written: dict[bytes, bytes] = {}  # Our own entries.
         self.uncopied: set[bytes] = set()  # The rooms with a key beyond its author's share.
         self._copied = Counter((one.author, one.is_copy) for one in ledger.keys.values())
@@ -93,8 +94,17 @@ class Survey:
 
     def is_split(self, room: bytes) -> bool:
         """Return whether two of the account's devices are different persons in a group."""
-        own = self.groups[room].own if room in self.groups else None
-        return own is not None and bool(self.other_persons(room) - {own.person.key})
+        return bool(self.split_from(room))
+
+    def split_from(self, room: bytes) -> list[bytes]:
+        """Return the account's devices that are another person than this one in a group."""
+        group = self.groups.get(room)
+        if not (group and (own := group.own)):
+            return []
+        grants = map(group.roster.active.get, sorted(self.present))
+        return [
+            one.key for one in grants if one and one.kind == "device" and one.person.key != own.person.key
+        ]
 
     def is_local(self, room: bytes) -> bool:
         """Return whether this device keeps a group to itself."""
@@ -127,6 +137,8 @@ class Survey:
                 self.reports.setdefault(first, {}).setdefault(author, report)
             if report.has_key:
                 self._note_stored(author, first)
+        elif kind == "applying" and is_current:
+            self.applying.setdefault(first, {})[author] = value
         elif kind in ("key", "copy"):
             self._copy(SealedKey(first, value, author, kind == "copy"), second)
         elif kind == "link" and second == self.own_id and author in self.present:
