@@ -10,7 +10,8 @@ export class Joins {
 
   /** Takes the params of a join that has succeeded, and its result. */
   add(params, joined) {
-    const given = Object.entries(params).filter(([, value]) => value != null);
+    // `ask_anyway` holds for one call: repeated, it would send a later request that is to wait.
+    const given = Object.entries(params).filter(([name, value]) => value != null && name !== "ask_anyway");
     const way = Object.fromEntries(given.filter(([name]) => NAMING.includes(name)));
     const { history, bootstrap = [], greeting, ...options } = Object.fromEntries(given.filter(([name]) => !NAMING.includes(name)));
     if (way.invitation) this.#greeting = greeting;

@@ -24,6 +24,7 @@ const OPTIONS = {
   key: { calls: ["join"], params: (key_hex) => ({ key_hex }) },
   remember: { calls: ["join"], params: (remember) => ({ remember }) },
   greeting: { calls: ["join"], params: (greeting) => greeting && { greeting } }, // A missing one is empty, and an older sidecar takes none.
+  askAnyway: { calls: ["join"], params: (ask_anyway) => ask_anyway && { ask_anyway } },
   peers: { calls: ["join", "create"], params: (bootstrap) => bootstrap && { bootstrap } },
   history: { calls: ALL, params: (history) => history && { history: history === "forever" ? { forever: true } : history === true ? {} : history } },
   state: { calls: ALL, params: (state) => state && { state: stateParams(state) } },

@@ -75,6 +75,8 @@ export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = an
   remember?: boolean;
   /** For the admins, if the invitation needs approval: up to 256 bytes, which all members can read. Each join by the invitation replaces it. */
   greeting?: string;
+  /** Ask for approval although another device of the account has asked. If an admin approves both, the user is two persons. */
+  askAnyway?: boolean;
   /** Tickets or addresses of members to dial. */
   peers?: string[];
   /** Further params of `topic.join`. */
@@ -89,7 +91,7 @@ export interface RoomMember {
   person?: string;
 }
 
-export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "remember" | "greeting"> & {
+export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "remember" | "greeting" | "askAnyway"> & {
   /** `false` does not offer the group to the `keepers` of the configuration. */
   keeper?: boolean;
 };

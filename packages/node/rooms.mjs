@@ -396,6 +396,7 @@ export class Rooms {
         if (attempt[name]) warn(`the sidecar is older than this client, so it ${lack}: update it`);
         return this.#ask({ ...attempt, [name]: undefined }, follow);
       }
+      if (isUnknown(error, "ask_anyway")) return this.#ask({ ...attempt, ask_anyway: undefined }, follow); // An older sidecar always asks.
       explainJoin(error);
       if (!isUnknown(error, "access")) explainModeration(error);
       return this.#ask({ ...attempt, access: undefined });

@@ -6,6 +6,7 @@ from unittest.mock import ANY
 
 import pytest
 from kukuri_client import AccountDevice, Kukuri, RpcError, TestNetwork, aio
+from kukuri_client.rooms.joins import Joins
 
 from kits.listeners import when
 from peers import released
@@ -76,3 +77,41 @@ def test_an_older_sidecar_has_no_account_but_tells_of_rooms(options):
         with pytest.raises(RpcError, match="older than accounts"):
             node.account.create()
         assert node.call("group.create", name="club")["topic_id"] == arrived.get(timeout=DEADLINE_S).id
+
+
+def test_a_second_device_asks_for_approval_only_with_ask_anyway(options):
+    with (
+        Kukuri.open("admin", **options) as admin,
+        Kukuri.open("desktop", **options) as desktop,
+        Kukuri.open("laptop", **options) as laptop,
+    ):
+        club = admin.create("club")
+        link = club.invite(approval=True)
+        recovery = desktop.account.create()
+        desktop.join(link)
+        desktop.account.unlock(recovery)  # This returns once the account has the request.
+        desktop.account.set_name("Ada")
+        laptop.account.join(desktop.account.link())
+        assert when(laptop, "account", lambda info: info.name == "Ada")
+        assert laptop.join(link).notes[0].code == "other_device_asks"
+        requests = Queue()
+        club.on("join_request", requests.put)
+        laptop.join(link, ask_anyway=True)
+        while requests.get(timeout=DEADLINE_S).id != laptop.id:
+            pass
+
+
+def test_ask_anyway_is_not_repeated_after_a_crash():
+    joins = Joins()
+    joins.add({"invitation": "link", "ask_anyway": True}, {"access": "private", "presence": None})
+    assert ["ask_anyway" in one for one in joins.repeats({})] == [False]
+
+
+@pytest.mark.long
+def test_0_9_0_asks_without_ask_anyway(options):
+    older = options | {"command": released.command(commit=released.ELEVENTH), "env": None}
+    with Kukuri.open("admin", **options) as admin, Kukuri.open("guest", **older) as guest:
+        club, requests = admin.create("club"), Queue()
+        club.on("join_request", requests.put)
+        guest.join(club.invite(approval=True), ask_anyway=True)
+        assert requests.get(timeout=DEADLINE_S).id == guest.id

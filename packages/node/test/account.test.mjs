@@ -11,6 +11,7 @@ import { Kukuri } from "../client.mjs";
 import { CALLS } from "../inspector/calls.mjs";
 import { InspectorFeed } from "../inspector/feed.mjs";
 import { mask } from "../inspector/filter.mjs";
+import { Joins } from "../joins.mjs";
 import { connect } from "../page.mjs";
 import { accountStore, roomsStore, settingsStore } from "../stores.mjs";
 import { until } from "../testing/ports.mjs";
@@ -99,4 +100,28 @@ test("groups, settings and the name follow to a page on the laptop, until it is 
   killSidecar(desktop.sidecar.pid);
   await until(() => !own().unlocked);
   await assert.rejects(account.link(), { kind: "not_permitted" });
+});
+
+test("a page on a second device asks for approval only with askAnyway", LIMIT, async (t) => {
+  const nodes = await Promise.all(["admin", "first", "second"].map(open));
+  t.after(() => Promise.all(nodes.map((one) => one.close())));
+  const [admin, first, second] = nodes;
+  const club = await admin.create("club");
+  const { invitation } = await club.invite({ approval: true, withNotes: true });
+  await first.join(invitation);
+  await first.account.create();
+  await first.create("sign"); // Once this has followed, the second device has the earlier entries too.
+  const arrived = new Promise((resolve) => second.on("room", resolve));
+  await second.account.join(await first.account.link());
+  await arrived;
+  const window = await page(t, second, "talk");
+  assert.deepEqual((await window.join(invitation)).notes.map(({ code }) => code), ["other_device_asks"]);
+  await window.join(invitation, { askAnyway: true });
+  await until(() => club.joinRequests.some(({ id }) => id === second.id));
+});
+
+test("askAnyway is not repeated after a crash", () => {
+  const joins = new Joins();
+  joins.add({ invitation: "link", ask_anyway: true }, { access: "private" });
+  assert.deepEqual(joins.repeats({}).map((one) => "ask_anyway" in one), [false]);
 });

@@ -138,6 +138,7 @@ if (!OLDER) {
     for (const call of calls) await assert.rejects(call, /older than/);
     assert.deepEqual([await rolesIn(ada), (await ada.invitations()).length], [["admin", "owner"], invitations]);
     assert.deepEqual([ada.joinRequests, ada.hidden, ada.ruling, ada.people[0].readOnly], [[], [], null, false]);
+    await (await host.join("asked", { askAnyway: true, invitationOnly: false })).leave();
     const { note, notes } = await host.join("weak", { key: "0".repeat(64) });
     assert.deepEqual(notes, [{ code: "unknown", message: note, values: {} }]);
     await ada.leave();

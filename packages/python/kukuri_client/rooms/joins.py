@@ -21,6 +21,7 @@ class Joins:
     def add(self, params: Json, joined: Json) -> None:
         """Take the params of a join that has succeeded, and its result."""
         given = {name: value for name, value in deepcopy(params).items() if value is not None}
+        given.pop("ask_anyway", None)  # Repeated, it would send a later request that is to wait.
         way = {name: given.pop(name) for name in NAMING if name in given}
         peers = dict.fromkeys([*given.get("bootstrap", ()), *self._options.get("bootstrap", ())])
         if "history" in given:

@@ -630,7 +630,8 @@ def _ask(params: Json) -> Steps[Json]:
         if is_unknown(error, "greeting"):
             error.args = (LACKS_OPTION,)
         path = error.details.get("path", "")
-        if path not in ("access", *OPTIONAL) or not is_unknown(error, path):
+        # An older sidecar always asks for approval, so it needs no `ask_anyway`.
+        if path not in ("access", "ask_anyway", *OPTIONAL) or not is_unknown(error, path):
             raise
         if path in OPTIONAL and params[path]:
             LOG.warning("the sidecar is older than this client, so it %s: update it", OPTIONAL[path])

@@ -80,6 +80,8 @@ class JoinOptions(EntryOptions, total=False):
     """``True`` refuses all but an invitation, link or recovery key. ``False`` takes any name silently."""
     greeting: str
     """For the admins, if the invitation needs approval: up to 256 bytes, which all members can read."""
+    ask_anyway: bool
+    """Ask for approval although another device of the account has. That can make the user two persons."""
     password: str
     """Makes the room private. A different password leads to a different room. Use six random words."""
     key: str
@@ -118,6 +120,8 @@ def join_params(which: str, options: JoinOptions) -> Json:
     params = {names[name]: value for name, value in given.items() if name in names}
     if (greeting := options.get("greeting")) not in (None, ""):  # An older sidecar refuses even an empty one.
         params.update(require_well_formed({"greeting": greeting}))
+    if ask_anyway := options.get("ask_anyway"):
+        params["ask_anyway"] = ask_anyway
     is_invitation = options.get("invitation_only") or _is_invitation(which)
     params.update({"invitation": which} if is_invitation else {"topic": tidy_name(which)[0]})
     return {**params, **settings(options)}
