@@ -1243,7 +1243,7 @@ export interface GroupMembersResult {
   awaits_approval: boolean;
   /** For an admin. true: further requests are turned away until some are decided. */
   join_requests_full: boolean;
-  /** While `awaits_approval`. `unsent`: nobody has answered since the start. `held`: one has the request. `busy`: those that were asked have no room. The node keeps asking. */
+  /** While `awaits_approval`. `unsent`: nobody has answered since the start. `held`: one has the request. `busy`: those that were asked have no room. The node keeps asking, except that it stays `unsent` while another device of the account asks in its place. */
   request: "busy" | "held" | "unsent" | null;
 }
 
@@ -3163,6 +3163,8 @@ export interface TopicJoinParams {
   invitation?: string | null;
   /** With an invitation that needs approval: up to 256 bytes of UTF-8 for the admins, which all members can read. Joining with the invitation again replaces it. null: empty. Other invitations ignore it. Default: null. */
   greeting?: string | null;
+  /** true: send this device's request for approval although another device of the account has asked. If an admin approves both, the user is two persons. Other joins ignore it. Default: false. */
+  ask_anyway?: boolean;
   /** The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check. Default: null. */
   access?: "keeper" | "private" | "public" | null;
   /** Also open a cursor as `topic.follow` does, before the first message can arrive. Default: null. */
@@ -3183,7 +3185,7 @@ export interface TopicJoinResult {
   max_payload_bytes: number;
   /** true: the topic is new. false: it was joined or paused before. */
   created: boolean;
-  /** Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, or a restored device was removed from this group. */
+  /** Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, a restored device was removed from this group, or another device of the account asks for approval in place of this one. */
   note: string | null;
   /** What the user should know, one item for each matter. */
   notes: Array<ResultNote>;

@@ -1153,7 +1153,7 @@ class GroupMembersResult(TypedDict, total=False):
     join_requests_full: Required[bool]
     """For an admin. true: further requests are turned away until some are decided."""
     request: Required[Literal["busy", "held", "unsent"] | None]
-    """While `awaits_approval`. `unsent`: nobody has answered since the start. `held`: one has the request. `busy`: those that were asked have no room. The node keeps asking."""
+    """While `awaits_approval`. `unsent`: nobody has answered since the start. `held`: one has the request. `busy`: those that were asked have no room. The node keeps asking, except that it stays `unsent` while another device of the account asks in its place."""
 
 class GroupParams(TypedDict, total=False):
     """Params of the methods that need only the group."""
@@ -2928,6 +2928,8 @@ class TopicJoinParams(TypedDict, total=False):
     """A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned."""
     greeting: str | None
     """With an invitation that needs approval: up to 256 bytes of UTF-8 for the admins, which all members can read. Joining with the invitation again replaces it. null: empty. Other invitations ignore it."""
+    ask_anyway: bool
+    """true: send this device's request for approval although another device of the account has asked. If an admin approves both, the user is two persons. Other joins ignore it."""
     access: Literal["keeper", "private", "public"] | None
     """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check."""
     follow: FollowParams | None
@@ -2948,7 +2950,7 @@ class TopicJoinResult(TypedDict, total=False):
     created: Required[bool]
     """true: the topic is new. false: it was joined or paused before."""
     note: Required[str | None]
-    """Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, or a restored device was removed from this group."""
+    """Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, a restored device was removed from this group, or another device of the account asks for approval in place of this one."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
     name: Required[str | None]

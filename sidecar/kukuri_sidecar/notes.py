@@ -91,6 +91,7 @@ NoteCode = Literal[
     "older_versions_show_hidden",
     "only_former_keepers",
     "only_removed_online",
+    "other_device_asks",
     "owned_groups",
     "person_key_borrowed",
     "person_key_leaves",

@@ -482,7 +482,7 @@ async def two_applicants_of_one_account(town):
     topic = await group(ada, "club")
     link = await door(ada, topic)
     for one in (phone, laptop):
-        await apply(one, link)
+        await apply(one, link, ask_anyway=True)
     await lists(ada, topic, {phone: "", laptop: ""}, patience_s=20)
     return ada, phone, laptop, topic, recovery
 

@@ -33,6 +33,17 @@ TEXTS = {  # code: (message, remedy)
         "A member or keeper holds this device's request to join, and no admin's decision has arrived.",
         "Wait for an admin. This device keeps asking, and joining again asks at once.",
     ),
+    "other_device_asks": (
+        "This device has sent no request to join, as it follows another device of the account.",
+        "Keep both online until an admin has approved that one. If it stays away, remove it from the "
+        "account, or join with `ask_anyway`, which can make you two persons.",
+    ),
+    "persons_differ": (
+        "The account's devices were let into this group separately, and are different persons in it. "
+        "A private message reaches only one of these persons.",
+        "While a member is online, leave the group on the devices of one person, and call `account.add` "
+        "there. Leaving erases their private messages, and not all may come back: first copy what you need.",
+    ),
     "requests_full": (
         "The members and keepers that were asked have no room for this device's request to join.",
         "Keep the app running, as it asks again. An admin can make room, or send a personal invitation.",

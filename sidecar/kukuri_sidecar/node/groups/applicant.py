@@ -31,6 +31,7 @@ from kukuri_sidecar.node.topics.joining import Joining
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import sample
+from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import Answer
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -68,7 +69,7 @@ class Applicant:
     def found(self, peer: EndpointId) -> None:
         """Ask a peer that may be a member, once in a round for each connection."""
         link, joining = self._peers.links.get(peer), self._topic.part(Joining)
-        if link in self._asked or not joining.may_know(peer):
+        if self._defers or link in self._asked or not joining.may_know(peer):
             return
         if link is None and (self.state == "hanging_up" or not self._peers.want(peer)):
             return
@@ -106,7 +107,15 @@ class Applicant:
         self.state, self.searches = "pausing", False
         self._release(lingers=lingers)
 
+    @property
+    def _defers(self) -> bool:
+        """Whether another device of the account asks in our place. ``ask`` is called when that ends."""
+        return isinstance(keys := self._topic.keys, GroupKeys) and keys.defers
+
     def _begin_round(self, now: float) -> None:
+        if self._defers:
+            self.stop()
+            return
         self._rounds += 1
         self._next_round_at = inf
         self._answers.clear()

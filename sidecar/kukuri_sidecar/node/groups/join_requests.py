@@ -145,7 +145,7 @@ class JoinRequests:
         group, topic, size = self._group, self._topic, len(self._group.log.entries)
         if self._own_view != (view := (group.keys, group.lent_request, size)):
             self._own_view = view
-            self._set_applying(group.own_application() is not None)
+            self._set_applying(group.defers or group.own_application() is not None)
         if applicant := self._applicant:
             if self._own_keys is not group.keys:
                 applicant.start_over()

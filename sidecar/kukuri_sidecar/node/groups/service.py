@@ -136,6 +136,12 @@ class Groups(Service):
         membership = self.open.get(topic_id)
         return membership.group.standing if membership else None
 
+    def ask_now(self, topic_id: TopicId) -> None:
+        """Send a request to join that has waited for another device. The topic's next save records that."""
+        if (membership := self.open[topic_id]).group.keys.defers:
+            membership.group.keys.defers = False
+            membership.requests.joined()
+
     def join_warning(self, topic_id: TopicId, offer: TopicKeys | None) -> Note | None:
         """Warn of a link that does nothing, and warn a restored device that was removed until it is back."""
         membership = self.open.get(topic_id)

@@ -111,6 +111,8 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
         membership = node.groups.open.get(topic_id)
         guests = membership.unknown_guests if membership else list
         diagnosis = TopicDiagnosis(node, node.insight, topic, lambda: node.groups.standing(topic_id), guests)
+        if membership and (account := node.accounts.current):
+            diagnosis.awaited, diagnosis.split_from = account.awaited(topic_id), account.split_from(topic_id)
         deadline = anyio.current_time() + params.timeout_ms / MS_PER_S
         if membership and node.enrolment.keepers:
             troubles = await node.enrolment.applicant.troubles(membership, deadline)
