@@ -17,10 +17,11 @@ from functools import partial
 from statistics import median
 
 from peers import released
-from sim.town import bad_lines, lives, moderation_lives, quiet, stories, traffic
+from sim.town import bad_lines, lives, long_logs, moderation_lives, quiet, stories, traffic
 from sim.town.system import OURS, released_program
 
-PARTS = ("stories", "quiet", "lines", "lives", "traffic")
+PARTS = ("stories", "quiet", "lines", "logs", "lives", "traffic")
+SEEDS_PER_LOG = 10  # A story with a long log costs as much as several others.
 
 
 def tell(teller, seed):
@@ -76,6 +77,16 @@ def report_lives(pool, seeds, is_verbose):
     return not failed
 
 
+def report_logs(pool, seeds, is_verbose):
+    failed = 0
+    for seed, (told, broken) in zip(seeds, pool.imap(long_logs.tell, seeds), strict=True):
+        failed += bool(broken)
+        if broken or is_verbose:
+            print(f"seed {seed}: {broken or 'all is well'}\n  {told}", flush=True)
+    print(f"{len(seeds) - failed} of {len(seeds)} stories with a long log end with the same log everywhere")
+    return not failed
+
+
 def moderate(seed):
     """Odd seeds have a member and a keeper of 0.8.0, and two of three seeds have further events."""
     release = released_program(released.TENTH) if seed % 2 else None
@@ -122,7 +133,7 @@ def main():
     add("--released", action="store_true", help="count the traffic of version 0.4.0 instead")
     add("--workers", type=int, default=os.cpu_count(), metavar="N", help="default: one for each core")
     options = parser.parse_args()
-    if {*options.only} - {"lives", "moderation"}:
+    if {*options.only} - {"logs", "lives", "moderation"}:
         released_program()
     gc.freeze()
     gc.set_threshold(20_000)  # as in tests/conftest.py
@@ -134,6 +145,9 @@ def main():
             results.append(report_stories(pool, quiet.tell, seeds, options.v))
         if "lines" in options.only:
             results.append(report_bad_lines(pool, seeds, options.v))
+        if "logs" in options.only:
+            some = seeds if options.only == ["logs"] else seeds[::SEEDS_PER_LOG]
+            results.append(report_logs(pool, some, options.v))
         if "lives" in options.only:
             results.append(report_lives(pool, seeds, options.v))
         if "moderation" in options.only:

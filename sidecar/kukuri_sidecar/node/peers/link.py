@@ -111,6 +111,7 @@ class LinkOwner(Protocol):
 class _Outgoing(Struct):
     stream_id: int
     written: int = 0
+    kept_until: int = 0  # The stream does not end before this offset is acknowledged.
 
 
 class _FrameBatch(Struct):
@@ -168,6 +169,7 @@ class Link:
         self._readers: dict[int, FrameReader] = {}
         self._read_at: dict[int, float] = {}  # When data last arrived on each stream.
         self._outgoing: dict[TopicId, _Outgoing] = {}
+        self._ending: dict[TopicId, None] = {}  # These streams would have ended, but for ``keep_stream``.
         self._batches: dict[TopicId, _FrameBatch] = {}
         # Sent messages that await a QUIC ACK, as (stream id, end offset of the write, receipt to update).
         self._unacked: list[tuple[int, int, Receipt]] = []
@@ -270,6 +272,7 @@ class Link:
         for outgoing in self._outgoing.values():
             self.connection.send(outgoing.stream_id, b"", end=True)
         self._outgoing.clear()
+        self._ending.clear()
         self.is_finishing = True
 
     def finish_topic(self, topic_id: TopicId) -> None:
@@ -277,6 +280,29 @@ class Link:
         if self.held.size:
             self._put_held(topic_id)
             self.flush(anyio.current_time())
+        self._end_stream(topic_id)
+
+    def keep_stream(self, header: TopicId) -> None:
+        """Put off the stream's end until the peer has what is written so far, or the next could overtake it.
+
+        The caller must close the connection if ``kept_progress`` stands still.
+        """
+        if outgoing := self._outgoing.get(header):
+            outgoing.kept_until = outgoing.written
+
+    def kept_progress(self, header: TopicId) -> int | None:
+        """Return how much of a kept stream is acknowledged; None once nothing keeps it."""
+        outgoing = self._outgoing.get(header)
+        if outgoing is None or not outgoing.kept_until:
+            return None
+        acked = self.connection.acked(outgoing.stream_id)
+        return acked if acked < outgoing.kept_until else None
+
+    def _end_stream(self, topic_id: TopicId) -> None:
+        if self.kept_progress(topic_id) is not None:
+            self._ending[topic_id] = None
+            return
+        self._ending.pop(topic_id, None)
         if len(self._outgoing) > 1 and (outgoing := self._outgoing.pop(topic_id, None)):
             self.connection.send(outgoing.stream_id, b"", end=True)
 
@@ -330,11 +356,12 @@ class Link:
         """Write a batch and return (stream, bytes written), or None if the batch had to be dropped."""
         data = b"".join(batch.frames)
         outgoing = self._outgoing.get(topic_id)
+        ends = batch.is_last and self.kept_progress(topic_id) is None
         try:
             if outgoing is None:
                 outgoing = _Outgoing(self.connection.open_uni())
                 data = stream_header(topic_id) + data
-            self.connection.send(outgoing.stream_id, data, end=batch.is_last)
+            self.connection.send(outgoing.stream_id, data, end=ends)
         except LimitReached:  # The connection has reached its limit on streams or on buffered data.
             self.dropped += len(batch.frames)
             return None
@@ -348,8 +375,12 @@ class Link:
         for receipt in batch.receipts:
             if receipt.note_sent(self.peer):
                 self._unacked.append((outgoing.stream_id, outgoing.written, receipt))
-        if batch.is_last:
+        if ends:
             del self._outgoing[topic_id]
+        if batch.is_last and not ends:
+            self._ending[topic_id] = None
+        elif self._ending:  # The stream has ended, or is in use again.
+            self._ending.pop(topic_id, None)
         return outgoing, len(data)
 
     def _judge_speed(self, now: float) -> None:
@@ -483,6 +514,8 @@ class Link:
             self._unacked = waiting
         if self.held.size:
             self.release(anyio.current_time())
+        for topic_id in tuple(self._ending):
+            self._end_stream(topic_id)
         if self.slow_since is not None:
             self._judge_speed(self.slow_since)
         self._owner.link_progressed(self)

@@ -1,0 +1,106 @@
+"""A long log reaches a device on a slow line whole, whichever of the two sides takes care of that."""
+
+from asyncio import sleep
+from math import inf
+
+import pytest
+
+from kukuri_sidecar.node.peers.link import Link
+from kukuri_sidecar.proto.group.exchange import Exchange
+from peers import released
+from sim.town.long_logs import Club, slow, tell
+from sim.town.system import OURS, released_program
+from sim.town.town import in_town
+
+DEVICES, REMOVALS = 100, 40
+LINE = slow(64)
+
+
+async def falls_behind(town, *, is_new, role="member", sender=OURS, receiver=OURS):
+    club = await Club(town).found(sender)
+    late = await (club.laptop(receiver) if is_new else club.bring(receiver, role))
+    await late.quit()
+    await club.grow(DEVICES, REMOVALS)
+    late.router.set_line(LINE)
+    await late.start()
+    await (club.invite(late, role) if is_new else late.call("topic.join", topic_id=club.topic_id))
+    return club, late
+
+
+async def catches_up(club, late):
+    assert await club.level(club.owner, late) < inf
+    theirs, ours = [await one.call("group.members", topic_id=club.topic_id) for one in (club.owner, late)]
+    assert ours["standing"] == "active"
+    assert len(ours["people"]) == len(theirs["people"])
+
+
+async def codes(club, laptop):
+    result = await laptop.call("topic.diagnose", topic_id=club.topic_id, timeout_ms=0)
+    return [one["code"] for one in result["findings"]]
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@in_town
+async def test_the_sender_alone_keeps_the_log_in_order(town, monkeypatch, is_new):
+    monkeypatch.setattr(Exchange, "_ask_again", lambda *_: None, raising=False)
+    await catches_up(*await falls_behind(town, is_new=is_new))
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@in_town
+async def test_the_receiver_alone_gets_what_was_overtaken(town, monkeypatch, is_new):
+    monkeypatch.setattr(Link, "keep_stream", lambda *_: None, raising=False)
+    await catches_up(*await falls_behind(town, is_new=is_new))
+
+
+@pytest.mark.long
+@pytest.mark.last_release
+@pytest.mark.parametrize("is_new", [False, True])
+@pytest.mark.parametrize(
+    ("old", "role"),
+    [("sender", "member"), ("receiver", "member"), ("sender", "keeper"), ("receiver", "keeper")],
+)
+@in_town
+async def test_a_long_log_passes_between_us_and_the_last_release(town, old, role, is_new):
+    sides = {old: released_program(released.LAST)}
+    await catches_up(*await falls_behind(town, is_new=is_new, role=role, **sides))
+
+
+@pytest.mark.parametrize(
+    "old", [None, *(pytest.param(one, marks=pytest.mark.long) for one in ("keeper", "member"))]
+)
+@in_town
+async def test_a_member_gets_a_long_log_from_a_keeper(town, old):
+    programs = {old: released_program(released.LAST)} if old else {}
+    club = await Club(town).found()
+    keeper, late = [await club.bring(programs.get(role, OURS), role) for role in ("keeper", "member")]
+    await late.quit()
+    await club.grow(DEVICES, REMOVALS)
+    assert await club.level(club.owner, keeper) < inf
+    await club.owner.quit()
+    late.router.set_line(LINE)
+    await late.start()
+    await late.call("topic.join", topic_id=club.topic_id)
+    assert await club.level(keeper, late) < inf
+
+
+@in_town
+async def test_the_diagnosis_names_missing_records_even_after_their_sender_has_gone(town):
+    club, late = await falls_behind(town, is_new=False)
+    await sleep(15)
+    assert "log_incomplete" in await codes(club, late)
+    assert "log_incomplete" not in await codes(club, club.owner)
+    await club.owner.kill()
+    assert await club.until(lambda: not club.membership(late).has_contact) < inf
+    await sleep(120)
+    assert "log_incomplete" in await codes(club, late)
+    await club.owner.start()
+    await club.owner.call("topic.join", topic_id=club.topic_id)
+    await catches_up(club, late)
+    assert "log_incomplete" not in await codes(club, late)
+
+
+@pytest.mark.parametrize("number", [1, pytest.param(2, marks=pytest.mark.long)])
+def test_connected_members_end_with_the_same_log(number):
+    told, broken = tell(number)
+    assert not broken, told
