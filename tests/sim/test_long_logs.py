@@ -84,6 +84,19 @@ async def test_a_member_gets_a_long_log_from_a_keeper(town, old):
     assert await club.level(keeper, late) < inf
 
 
+@pytest.mark.parametrize("is_old", [False, pytest.param(True, marks=pytest.mark.long)])
+@in_town
+async def test_an_approved_applicant_stays_until_it_has_the_log(town, is_old):
+    club = await Club(town).found()
+    await club.grow(60, 20)
+    link = await club.owner.call("topic.invite", topic_id=club.topic_id, approval=True)
+    late = await club.laptop(released_program(released.LAST) if is_old else OURS, slow(32, 0.3))
+    await late.call("topic.join", invitation=link["invitation"])
+    await sleep(30)
+    await club.owner.call("group.approve", topic_id=club.topic_id, endpoint_id=late.id)
+    await catches_up(club, late)
+
+
 @in_town
 async def test_the_diagnosis_names_missing_records_even_after_their_sender_has_gone(town):
     club, late = await falls_behind(town, is_new=False)
@@ -100,7 +113,7 @@ async def test_the_diagnosis_names_missing_records_even_after_their_sender_has_g
     assert "log_incomplete" not in await codes(club, late)
 
 
-@pytest.mark.parametrize("number", [1, pytest.param(2, marks=pytest.mark.long)])
+@pytest.mark.parametrize("number", [0, pytest.param(3, marks=pytest.mark.long)])
 def test_connected_members_end_with_the_same_log(number):
     told, broken = tell(number)
     assert not broken, told

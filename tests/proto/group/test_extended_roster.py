@@ -41,7 +41,7 @@ def test_in_the_simulation(monkeypatch):
 
     monkeypatch.setattr(Roster, "extend", compared)
     monkeypatch.setattr(Run, "heal", heal_without_retracting)
-    for seed in range(3):
+    for seed in range(5):
         monkeypatch.setattr(Run, "write", write_and_retract)
         run(seed)
     assert outcomes[True] > 10
