@@ -105,6 +105,9 @@ town: $(CAN_TEST) ## [ARGS="--only stories --first 7 --seeds 1 -v"]: whole nodes
 applicants: $(CAN_TEST) ## [ARGS="--applicants 30 --minutes 10"]: 300 ask to join a group for an hour in the town: do guests get in, and what does it cost?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.town.applicants $(ARGS)
 
+long-log: $(CAN_TEST) ## [ARGS="--devices 100 --removals 40 --kb-per-s 8"]: how long does a newcomer to a group of 250 devices wait on a slow line in the town?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.town.long_logs $(ARGS)
+
 sim-crowd: $(CAN_TEST) ## [NODES="100 1000 10000"] [ARGS="--seed 7"]: a signed topic with churn in which a fifth of the members write: losses, bytes, memory
 	PYTHONPATH=sidecar:tests $(PY) -m sim.crowd $(if $(NODES),--nodes $(NODES)) $(ARGS)
 

@@ -52,6 +52,13 @@ def data_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
         yield from _left_out(node, topic, copy)
     if topic.rejected and anyio.current_time() < topic.rejected[2] + REJECTED_S:
         yield finding("messages_rejected", [topic.rejected[0]], reason=topic.rejected[1])
+    membership = node.groups.open.get(topic.topic_id)
+    if (
+        membership
+        and membership.group.standing in ("active", "waiting")
+        and (ahead := membership.peers_ahead())
+    ):
+        yield finding("log_incomplete", ahead)
     for copy in copies if neighbors else ():
         what, partners = _NOUNS[copy.SETTING], copy.exchange.partners.items()
         if copy.catch_up.synced is None:
