@@ -135,6 +135,11 @@ TEXTS = {  # code: (message, remedy)
         "An older sidecar holds messages that this device's limits of `history` leave out.",
         "Join with the same `history` on every device.",
     ),
+    "log_incomplete": (
+        "This device lacks some of the group's changes of members and keys, so it may list removed devices "
+        "or be unable to read new messages.",
+        "Keep the app running while another member is online. On a slow line this can take minutes.",
+    ),
     "syncing": ("This device is still fetching the {what}.", _BY_ITSELF),
     "sync_stalled": (
         "A member has not handed over all of the {what}.",
