@@ -30,7 +30,12 @@ function viewOf({ awaits_keys, people, join_requests = [], ...rest }) {
   return {
     ...rest,
     people: people.map(({ read_only: readOnly = false, ...person }) => ({ ...person, readOnly })),
-    joinRequests: join_requests.map(({ endpoint_id: id, greeting, invitation_id: invitationId }) => ({ id, greeting, invitationId })),
+    joinRequests: join_requests.map(({ endpoint_id: id, greeting, invitation_id: invitationId, claimed_at_ms: claimedAtMs = null }) => ({
+      id,
+      greeting,
+      invitationId,
+      claimedAtMs,
+    })),
   };
 }
 

@@ -136,6 +136,8 @@ export interface RoomJoinRequest {
   greeting: string;
   /** The `id` of one of `invitations`. */
   invitationId: string;
+  /** When the applicant says that it asked, in Unix ms. Nobody checks this, but `new Date` takes it. Null with a sidecar up to 0.9.0. */
+  claimedAtMs: number | null;
 }
 
 export interface RemoveOptions {
@@ -473,7 +475,7 @@ export interface RoomEvents<Value = any> {
   people: RoomPerson[];
   /** Called at once, and whenever it changes. */
   standing: RoomStanding | null;
-  /** For an admin: a request is new, or has a new greeting. `joinRequests` has those that came before the listener. */
+  /** For an admin: a request is new, or has a new greeting or date. `joinRequests` has those that came before the listener. */
   joinRequest: RoomJoinRequest;
   /** Another device or a keeper has heard of this device's open invitation with this id. */
   heard: string;
@@ -672,7 +674,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   setAdminsOnly(adminsOnly?: boolean): Promise<Notes>;
   /** Lets in one of `joinRequests`, who need not be online. */
   approve(id: string): Promise<Notes>;
-  /** Turns down one of `joinRequests`, or a list of them. Only a personal invitation then lets those devices in. */
+  /** Turns down one of `joinRequests`, or a list of them. Those devices can ask again once the link is replaced. */
   decline(ids: string | readonly string[]): Promise<Notes>;
   /** Brings back one of `inDoubt`. `note` is a warning in English. */
   confirm(id: string): Promise<Notes>;

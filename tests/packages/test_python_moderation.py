@@ -3,6 +3,7 @@
 import copy
 import json
 import logging
+import time
 from contextlib import contextmanager
 
 import pytest
@@ -55,7 +56,8 @@ def test_an_admin_hears_of_requests_and_decides(tmp_path):
 
         first.node.account.create()
         ben = first.node.join(link, greeting="hello")
-        assert requests.get(timeout=DEADLINE_S) == JoinRequest(first.node.id, "hello", door.id)
+        now_ms = pytest.approx(time.time() * 1000, abs=600_000)
+        assert requests.get(timeout=DEADLINE_S) == JoinRequest(first.node.id, "hello", door.id, now_ms)
         when(ben, "people", lambda _: ben.request_state == "held")
         assert (ben.awaits_approval, ben.standing) == (True, "waiting")
         listed = when(first.node, "account", lambda info: info.rooms and info.rooms[0].notes).rooms[0]
@@ -64,7 +66,7 @@ def test_an_admin_hears_of_requests_and_decides(tmp_path):
         first.node.join(link, greeting="I am Ben")
         assert requests.get(timeout=DEADLINE_S).greeting == "I am Ben"
         eve = second.node.join(link)
-        assert requests.get(timeout=DEADLINE_S) == JoinRequest(second.node.id, "", door.id)
+        assert requests.get(timeout=DEADLINE_S) == JoinRequest(second.node.id, "", door.id, now_ms)
         assert (len(ada.join_requests), ada.join_requests_full) == (2, False)
 
         assert ada.decline([]) is None

@@ -72,6 +72,7 @@ GAINED = {
         "lagged",
         "last_error",
     ): {"access": "public"},
+    ("endpoint_id", "greeting", "invitation_id"): {"claimed_at_ms": "<int>"},
     ("subscription",): {"warnings": []},
     ("changed", "persisted"): {"warnings": "<array>"},
 }

@@ -134,21 +134,21 @@ async def test_admin_and_applicant_never_meet_and_a_keeper_is_killed_between_the
 
 
 @in_town
-async def test_a_member_passes_a_request_on_but_neither_sees_nor_saves_it(town):
+async def test_a_member_passes_a_request_on_and_saves_it_but_does_not_see_it(town):
     ada, eve, topic, link = await club(town, ben := await start(town))
     await sleep(1)
     await ada.quit()
     await apply(eve, link, greeting="hello", bootstrap=[address(ben)])
     await has(eve, topic, "request", "held")
     await eve.quit()
-    assert (await members(ben, topic, "join_requests"), saved(ben)) == ([], [])
+    assert (await members(ben, topic, "join_requests"), len(saved(ben))) == ([], 1)
     assert not of_kind(ben, GroupJoinRequestEvent)
     await ada.start()
     await lists(ada, topic, {eve: "hello"})
     for role, count in (("admin", 1), ("member", 0)):
         await ada.call("group.set_role", topic_id=topic, endpoint_id=ben.id, role=role)
         await lists(ben, topic, {eve: "hello"} if count else {})
-        assert (len(saved(ben)), len(of_kind(ben, GroupJoinRequestEvent))) == (count, 1)
+        assert (len(saved(ben)), len(of_kind(ben, GroupJoinRequestEvent))) == (1, 1)
     await decide(ada, "approve", topic, eve)
     await sleep(1)
     await ada.quit()

@@ -9,6 +9,7 @@ from sim.town.moderation_lives import tell
 def test_a_short_life_keeps_the_invariants():
     seen = tell(0, events=("hide", "leave_and_return", "flood"))
     assert seen.keys() >= {"refused as read_only", "shown again", "killed in a sweep", "restored", "flood"}
+    assert seen["a decline has lapsed"]
 
 
 @pytest.mark.long

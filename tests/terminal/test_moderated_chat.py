@@ -8,6 +8,7 @@ import pytest
 
 from kits.terminal_kit import run, terminal
 from kukuri_sidecar.terminal.arguments import make_parser
+from kukuri_sidecar.terminal.chat_moderation import ChatModeration
 from kukuri_sidecar.terminal.screen import print_json
 
 GREETING = "hi\x1b]0;title\x07\x1b[2J\x9b2J\r\n\u202e[red]{who} bye"
@@ -27,7 +28,7 @@ def test_a_greeting_stays_text_and_an_admin_declines(tmp_path):
         ann.seen = ""
         with terminal("chat", link, "--data-dir", str(tmp_path / "eve"), "--greeting", GREETING) as eve:
             eve.until("(?s)waiting for an admin.*holds your request")
-            said = ann.until(r"(?s)asks to join.*and says: .*?(hi.*bye)")[1]
+            said = ann.until(r"(?s)asks to join.*claims to have asked on 2\d{3}-.*and says: .*?(hi.*bye)")[1]
             assert said == "hi ]0;title  [2J 2J   [red]{who} bye"
             ask(ann, "/approve 0", "at least 10 digits")
             ask(ann, "/decline all", "requests declined: 1")
@@ -36,6 +37,14 @@ def test_a_greeting_stays_text_and_an_admin_declines(tmp_path):
         ask(ann, "/requests", "nobody asks")
         ask(ann, "/withdraw approval", "is withdrawn")
         ask(ann, "/withdraw approval", "no such invitation")
+
+
+@pytest.mark.parametrize(("date_ms", "words"), [(0, "claims "), ((1 << 48) - 1, "claims an impossible date")])
+def test_any_date_that_an_applicant_can_claim_is_shown(date_ms, words):
+    request, said = {"endpoint_id": "ab" * 32, "greeting": "", "claimed_at_ms": date_ms}, []
+    chat = ChatModeration(lambda _: {"join_requests": [request]}, lambda line, _: said.append(line), str, str)
+    chat.obey("/requests", "")
+    assert words in said[0]
 
 
 @pytest.mark.long

@@ -66,7 +66,8 @@ test("one applicant is approved and one declined, and both can tell", LIMIT, asy
   await eventually(() => [his().data.awaitsApproval, his().data.requestState, heard], [true, "held", ["hello"]]);
   await assert.rejects(ben.admitted({ timeoutMs: 0 }), { kind: "not_admitted", message: /no admin has approved/ });
   await guest.join(invitation, { greeting: MARKUP });
-  await eventually(() => [requests().data, requests().isFull], [[{ id: guest.id, greeting: MARKUP, invitationId }], false]);
+  const dated = () => requests().data.map(({ claimedAtMs, ...rest }) => ({ ...rest, isRecent: Math.abs(Date.now() - claimedAtMs) < 600_000 }));
+  await eventually(() => [dated(), requests().isFull], [[{ id: guest.id, greeting: MARKUP, invitationId, isRecent: true }], false]);
 
   const rejoined = new Promise((resolve) => ben.on("rejoin", resolve));
   killSidecar(guest.sidecar.pid);

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from datetime import datetime
 
 from kukuri_sidecar.terminal.chat_people import SHORT
 from kukuri_sidecar.terminal.decoding import UnusableInput
@@ -60,7 +61,7 @@ class ChatModeration:
         self._call, self._say, self._label, self._find = call, say, label, find
         self.hidden: frozenset[str] = frozenset()
         self._states: list[_State] = []
-        self._greetings: dict[str, str] = {}  # by device
+        self._shown: dict[str, Json] = {}  # The requests, by device.
         self._own_request: str | None = None
         self._reading = threading.Lock()  # An older answer must not replace a newer one.
         self._is_stale = threading.Event()
@@ -200,17 +201,25 @@ class ChatModeration:
                 if (kind, person) not in before:
                     self._show_state(kind, person, is_on=True)
             for request in members["join_requests"]:
-                if self._greetings.get(request["endpoint_id"]) != request["greeting"]:
+                if self._shown.get(request["endpoint_id"]) != request:
                     self._show_request(request)
-            self._greetings = {one["endpoint_id"]: one["greeting"] for one in members["join_requests"]}
+            self._shown = {one["endpoint_id"]: one for one in members["join_requests"]}
 
     def _show_state(self, kind: str, person: str, *, is_on: bool) -> None:
         self._say(_STATES[kind][not is_on].format(who=self._label(person)), "")
 
     def _show_request(self, request: Json) -> None:
         """The greeting comes last, so that nothing of ours can seem to follow from it."""
-        head = f"{request['endpoint_id']} asks to join (/approve or /decline ID)"
-        self._say(f"{head} and says: " if request["greeting"] else head, request["greeting"])
+        claim = _claimed_date(request["claimed_at_ms"])
+        head = f"{request['endpoint_id']} asks to join (/approve or /decline ID), {claim}"
+        self._say(f"{head}, and says: " if request["greeting"] else head, request["greeting"])
+
+
+def _claimed_date(claimed_ms: int) -> str:
+    try:
+        return f"claims to have asked on {datetime.fromtimestamp(claimed_ms / 1000):%Y-%m-%d %H:%M}"
+    except (ValueError, OverflowError, OSError):
+        return "claims an impossible date"
 
 
 def _states_of(members: Json) -> list[_State]:

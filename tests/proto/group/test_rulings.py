@@ -71,6 +71,8 @@ class Story:
                 group.leave()
             case "approves":
                 group.approve(self.application)
+            case "relinks":
+                group.open_door()
             case "declines":
                 group.decline([bytes(32), self.application.request.device])
             case "readmits" | "restores":
@@ -121,6 +123,11 @@ CASES = {
     "fay unopens, meet, gus opens": "closed",
     # 5: requests
     "fay declines": "declined",
+    "fay declines, fay unopens": "closed",
+    "fay declines, gus unopens, gus relinks": "",
+    "fay declines, fay unopens, fay relinks, fay declines": "declined",
+    "fay declines, meet, gus unopens, gus relinks, ada demotes gus": "declined",
+    "fay approves, fay removes stranger, fay unopens, fay relinks": "declined",
     "fay declines, gus approves": "in",
     "fay declines, meet, gus approves": "in",
     "fay approves, fay removes stranger, gus approves, ada declines": "declined",
@@ -229,6 +236,7 @@ def test_a_rehearsal_has_the_rulings_and_keeps_its_own_to_itself():
 @pytest.mark.parametrize("count", [MAX_DECLINED - 1, MAX_DECLINED])
 def test_one_record_declines_a_full_list_and_repeating_writes_nothing(count):
     ada, devices = founded(), [number.to_bytes(32) for number in range(MAX_DECLINED + 1)]
+    ada.open_door()
     size = len(ada.log.entries)
     with pytest.raises(LocalProtocolError):
         ada.decline(devices)

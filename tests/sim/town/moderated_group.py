@@ -67,7 +67,7 @@ class ModeratedGroup:
         self.acts, self.persons, self.earlier = [], {}, {}  # ``persons`` has each one's first device.
         self.sent, self.held, self.refused_keys, self.tickets = {}, set(), set(), {}
         self.marks = defaultdict(Counter)  # By person and session, the highest number that was read.
-        self._numbers = count(1)
+        self._numbers, self._door_name = count(1), "#0"
 
     async def found(self):
         """Ada owns the group, Ben is an admin, and Dee has an account with two devices."""
@@ -233,7 +233,18 @@ class ModeratedGroup:
         ids, before = [one.laptop.id for one in applicants], len(admin.log.entries)
         await self._act(admin, "group.decline", {"ruling": ("decline", ids[0])}, endpoint_ids=ids)
         own = [one for one in admin.log.entries[before:] if one.chain[0].key.hex() == admin.laptop.id]
-        assert [*map(_kind, own)].count("ruling") <= 1
+        (ruling,) = [one for one in own if _kind(one) == "ruling"]  # Whoever is listed needs a new one.
+        for other in ids[1:]:
+            self.note(admin.log, ruling, "decline", admin.who, other)
+
+    async def open_door(self):
+        """Return Ada's link, which is new if she has withdrawn the last."""
+        return await self._act(self.ada, "topic.invite", {"ruling": ("door", self._door_name)}, approval=True)
+
+    async def withdraw_door(self):
+        door, acts = await self.open_door(), {"ruling": ("door", self._door_name, False)}
+        await self._act(self.ada, "group.withdraw", acts, invitation_id=door["invitation_id"])
+        self._door_name = f"#{next(self._numbers)}"
 
     # --- members --------------------------------------------------------------------------------------------
 

@@ -86,7 +86,10 @@ class Life(ModeratedGroup):
             self.seen["an approval beats a decline"] += bool(view.of(eve.laptop.id, "decline"))
             await self.settle_in(eve)
         else:
+            await self._ask_again(eve)
             await self._withdraw()  # The room for declines may have run out.
+            await self._ask_again(eve)
+            await self._withdraw()
             await self._turned_away(eve)
 
     async def rule_apart(self):
@@ -181,6 +184,8 @@ class Life(ModeratedGroup):
         await gather(*(one.go(offline=False) for one in (guest, *self.devices[1:])))
         await self.settle_in(guest)
         self.note_guest(guest, guest.who, invitation)
+        await self._ask_again(crowd[0])
+        await self._withdraw()
         await gather(*map(self._turned_away, crowd))
         self.seen["flood"] += 1
 
@@ -248,11 +253,10 @@ class Life(ModeratedGroup):
             await self.glance(admin)
 
     async def _door(self):
-        return (await self.ada.call("topic.invite", approval=True))["invitation"]
+        return (await self.open_door())["invitation"]
 
     async def _withdraw(self):
-        door = await self.ada.call("topic.invite", approval=True)
-        await self.ada.call("group.withdraw", invitation_id=door["invitation_id"])
+        await self.withdraw_door()
         assert await self.ada.get("join_requests") == []
         self.seen["withdrawn"] += 1
 
@@ -264,6 +268,23 @@ class Life(ModeratedGroup):
 
         await self.apply(device, await self._door())
         await self.until(f"the admins list {device}", is_listed)
+
+    async def _ask_again(self, device):
+        """Ada must list a device that has never been in, unless a decline still binds."""
+        door, view = await self._door(), self.view(self.ada)
+        is_declined = view.is_declined(device.laptop.id, device.asks_as)
+        if not is_declined:
+            await self._ask(device, self.ada)
+            self.seen["a decline has lapsed"] += bool(view.of(device.laptop.id, "decline"))
+            return
+
+        async def is_told():
+            return await device.get("standing") == "declined"
+
+        await self.apply(device, door)
+        await self.until(f"1: {device} hears of its decline", is_told)
+        assert device.laptop.id not in [one["endpoint_id"] for one in await self.ada.get("join_requests")]
+        self.seen["a decline binds"] += 1
 
     async def _turned_away(self, device):
         async def is_told():

@@ -68,6 +68,12 @@ class View:
         found = self._rulings(door, "door")
         return bool(found) and all(one.is_on for one in found)
 
+    def is_declined(self, device, person):
+        """Rule 5, for a device that asks as ``person`` and has never been in."""
+        doors = [one for one in self._acts if one.kind == "door" and self.is_open(one.subject)]
+        binds = any(one.past.intersection(doors) for one in self._rulings(device, "decline"))
+        return binds and not self.was_let_in(person)
+
     def forbids(self, person, kind, receiver=None):
         """Return the ruling that forbids a write, or None."""
         if self.is_read_only(person):

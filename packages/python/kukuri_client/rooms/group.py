@@ -79,6 +79,11 @@ class JoinRequest:
     greeting: str
     """A stranger's own words, which prove nothing. Show them only as plain text."""
     invitation_id: str
+    claimed_at_ms: int | None = None
+    """When the applicant says that it asked, in Unix ms; None with a sidecar up to 0.9.0.
+
+    Nobody checks this, so it can even lie beyond the years of ``datetime``.
+    """
 
 
 @dataclass(frozen=True)
@@ -294,7 +299,9 @@ class Group:
             told.get("admins_only", False),
             told.get("hidden", []),
             [
-                JoinRequest(one["endpoint_id"], one["greeting"], one["invitation_id"])
+                JoinRequest(
+                    one["endpoint_id"], one["greeting"], one["invitation_id"], one.get("claimed_at_ms")
+                )
                 for one in told.get("join_requests", ())
             ],
             told.get("join_requests_full", False),

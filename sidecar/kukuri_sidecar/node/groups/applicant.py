@@ -6,11 +6,14 @@ Invariants:
    ``Joining`` sees to that while ``topic.applicant`` is set.
 2. It needs no connection while it is ``pausing``, and searches then only if its last round had no answer.
 3. No answer ends the rounds, as a Refusal proves nothing. Only the log or other keys do.
+4. Whoever answers first may be out of the group without knowing it. So a *wide* round, once it has hung up
+   on those who have answered, asks others.
 
     pausing     to asking      when the pause ends, at ``ask``, or when a possible member shows up
     asking      to hanging_up  at the first answer
     asking      to pausing     after ``ASK_S`` without one
     hanging_up  to pausing     after ``HANG_UP_S``
+    hanging_up  to asking      in place of that, once in a wide round
     any state   to asking      when records arrive, as the approval may be among the next ones
 """
 
@@ -29,7 +32,7 @@ from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.topics.joining import Joining
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.proto.backoff import backoff
+from kukuri_sidecar.proto.backoff import MAX_DOUBLINGS, backoff
 from kukuri_sidecar.proto.core import sample
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import Answer
@@ -41,21 +44,32 @@ ASK_S = 10.0
 HANG_UP_S = 2.0  # The others that were asked get this long to take the request too.
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 15.0, 1_800.0
 LONGEST_UNANSWERED_S = 600.0
+LONGEST_REFUSED_S = 86_400.0
+FIRST_WIDE_ROUND, WIDE_EVERY = 2, 4  # A wide round costs a search, so most rounds are not.
 DIALS = 4  # of the named peers, and as many of the others, in one round
+_REFUSALS = frozenset({"declined", "withdrawn"})
 
 
 class Applicant:
     """``greet`` begins the exchange with a peer anew, and ``changed`` is called when ``request`` changes."""
 
     def __init__(
-        self, topic: Topic, peers: PeerPool, greet: Callable[[EndpointId], None], changed: Callable[[], None]
+        self,
+        topic: Topic,
+        peers: PeerPool,
+        greet: Callable[[EndpointId], None],
+        changed: Callable[[RequestState], None],
+        request: RequestState,
     ) -> None:
         self.state: Literal["asking", "hanging_up", "pausing"] = "pausing"
-        self.request: RequestState = "unsent"
+        self.request = request
         self.searches = False
         self._topic, self._peers, self._greet, self._changed = topic, peers, greet, changed
         self._timers, self._rng = topic.context.timer_queue, topic.context.rng
         self._rounds = 0
+        self._refused_rounds = 0  # Those with only refusals, since the last other answer.
+        self._is_wide = False  # This round has yet to ask others.
+        self._done: set[EndpointId] = set()  # Those on whom a wide round has hung up.
         self._next_round_at = inf  # It is chosen when a round first hangs up.
         self._answers: set[Answer] = set()  # Those of this round.
         self._asked: WeakSet[Link] = WeakSet()  # The same for the connections that have had the request.
@@ -63,7 +77,7 @@ class Applicant:
 
     def ask(self) -> None:
         """Begin a round at once, and let short pauses follow it."""
-        self._rounds = 0
+        self._rounds = self._refused_rounds = 0
         self._timers.set((self, "round"), anyio.current_time(), self._begin_round)
 
     def found(self, peer: EndpointId) -> None:
@@ -71,7 +85,7 @@ class Applicant:
         link, joining = self._peers.links.get(peer), self._topic.part(Joining)
         if self._defers or link in self._asked or not joining.may_know(peer):
             return
-        if link is None and (self.state == "hanging_up" or not self._peers.want(peer)):
+        if link is None and (self.state == "hanging_up" or peer in self._done or not self._peers.want(peer)):
             return
         self._lease([peer])
         if link:
@@ -84,6 +98,8 @@ class Applicant:
     def heard(self, answer: Answer) -> None:
         """Handle a Refusal. ``busy`` outweighs an earlier ``held`` only if the whole round has no other."""
         self._answers.add(answer)
+        if self._refused_rounds and answer not in _REFUSALS:
+            self._refused_rounds, self._next_round_at = 0, inf  # A long pause may be under way.
         if answer == "held" or (answer == "busy" and self.request == "unsent"):
             self._report(answer)
         if self.state == "asking":
@@ -120,6 +136,8 @@ class Applicant:
         self._next_round_at = inf
         self._answers.clear()
         self._asked.clear()
+        self._done.clear()
+        self._is_wide = self._rounds % WIDE_EVERY == FIRST_WIDE_ROUND
         self._keep_asking()
         self._timers.set((self, "widen"), now + NAMED_FIRST_S, self._widen)
         named = sample(self._rng, list(self._topic.join.named), DIALS)
@@ -127,8 +145,9 @@ class Applicant:
 
     def _widen(self, _: float) -> None:
         if self.state == "asking":
-            join = self._topic.join
-            self._dial(sample(self._rng, [one for one in join.candidates if one not in self._leased], DIALS))
+            tried = self._done.union(self._leased)
+            others = [one for one in self._topic.join.candidates if one not in tried]
+            self._dial(sample(self._rng, others, DIALS))
             self._search(True)
 
     def _dial(self, peers: Iterable[EndpointId]) -> None:
@@ -142,15 +161,36 @@ class Applicant:
         self._timers.set(self, anyio.current_time() + wait_s, self._hang_up)
 
     def _hang_up(self, now: float) -> None:
+        if self._next_round_at == inf and self._rounds:
+            if self._answers and self._answers <= _REFUSALS:
+                self._refused_rounds += 1
+            most_s = self._longest_pause_s()
+            self._next_round_at = now + backoff(self._rounds, self._rng, least_s=FIRST_PAUSE_S, most_s=most_s)
+            self._timers.set((self, "round"), self._next_round_at, self._begin_round)
+        is_wide, self._is_wide = self._is_wide, False
+        if is_wide and self._answers:
+            self._ask_others(now)
+            return
         self.state = "pausing"
+        self._done.clear()
         self._release(lingers=False)
         self._search(not self._answers)
         if self._answers == {"busy"}:
             self._report("busy")
-        if self._next_round_at == inf and self._rounds:
-            most_s = LONGEST_PAUSE_S if self._answers else LONGEST_UNANSWERED_S
-            self._next_round_at = now + backoff(self._rounds, self._rng, least_s=FIRST_PAUSE_S, most_s=most_s)
-            self._timers.set((self, "round"), self._next_round_at, self._begin_round)
+
+    def _ask_others(self, now: float) -> None:
+        self._done = {peer for peer in self._leased if self._peers.links.get(peer) in self._asked}
+        for peer in [one for one in self._leased if one in self._done]:
+            del self._leased[peer]
+            self._peers.leases.release(peer, self, lingers=False)
+        self._keep_asking()
+        self._widen(now)
+
+    def _longest_pause_s(self) -> float:
+        """A refusal may be false, so it takes several to reach the longest pause."""
+        if self._refused_rounds:
+            return min(LONGEST_REFUSED_S, LONGEST_PAUSE_S * 2.0 ** min(self._refused_rounds, MAX_DOUBLINGS))
+        return LONGEST_PAUSE_S if self._answers else LONGEST_UNANSWERED_S
 
     def _lease(self, peers: Iterable[EndpointId]) -> None:
         for peer in peers:
@@ -170,4 +210,4 @@ class Applicant:
     def _report(self, request: RequestState) -> None:
         if self.request != request:
             self.request = request
-            self._changed()
+            self._changed(request)

@@ -74,7 +74,7 @@ class JoinRequests:
         self.holder.has_disk = self._profile is not None
         self._is_saving = self._is_released = False
         self._save_at = -inf
-        self._written: tuple[int, bool] | None = 0, False  # The ``_version`` that the file has.
+        self._written: int | None = 0  # The ``_version`` that the file has.
         self._listed: dict[bytes, tuple[Application, JoinRequest]] = {}
         self._told: dict[bytes, Application] = {}  # What the host has heard of.
         self._told_at = 0, False, False
@@ -106,7 +106,8 @@ class JoinRequests:
         for device, one in self.held.items() if self._group.is_admin else ():
             known = before.get(device)
             if known is None or known[0] is not one:  # Opening a greeting takes a key exchange.
-                known = one, JoinRequest(device.hex(), greeting_of(self._group, one), one.door.hex())
+                greeting = greeting_of(self._group, one)
+                known = one, JoinRequest(device.hex(), greeting, one.door.hex(), one.asked_ms)
             self._listed[device] = known
         return [shown for _, shown in self._listed.values()]
 
@@ -131,7 +132,7 @@ class JoinRequests:
         """Read what an earlier run has saved."""
         if self._profile:
             self.holder.restore(await self._writer.call(request_file.read, self._profile, self._name))
-            is_current = len(self.holder.saved) == (len(self.held) if self.holder.must_save else 0)
+            is_current = len(self.holder.saved) == len(self.held)
             self._written = self._version() if is_current else None
 
     def joined(self) -> None:
@@ -147,9 +148,11 @@ class JoinRequests:
             self._own_view = view
             self._set_applying(group.defers or group.own_application() is not None)
         if applicant := self._applicant:
+            answers = list(self._exchange.take_answers())
             if self._own_keys is not group.keys:
                 applicant.start_over()
-            if answers := list(self._exchange.take_answers()):
+                answers.clear()
+            if answers:
                 if self._is_refusal_old and {"held", "busy"}.issuperset(answers):
                     group.refusal = None  # It may have been false, and must not last for ever.
                 self._is_refusal_old = False
@@ -187,11 +190,13 @@ class JoinRequests:
         topic = self._topic
         if is_applying == (self._applicant is not None):
             return
+        applicant = None
         if self._applicant:
             self._applicant.stop(lingers=True)
-        applicant = (
-            Applicant(topic, self._peers, self._membership.greet, self._changed) if is_applying else None
-        )
+            self._group.keys.is_held = False
+        else:
+            request: RequestState = "held" if self._group.keys.is_held else "unsent"
+            applicant = Applicant(topic, self._peers, self._membership.greet, self._own_changed, request)
         topic.applicant = self._applicant = applicant
         if topic.is_open and applicant:
             topic.part(Joining).search()
@@ -199,12 +204,15 @@ class JoinRequests:
         elif topic.is_open:
             topic.part(Joining).take_part()
 
+    def _own_changed(self, request: RequestState) -> None:
+        self._group.keys.is_held = request == "held"  # The periodic save of the topics writes this.
+        self._changed()
+
     def _changed(self) -> None:
         self._topic.context.emit(GroupChangedEvent(self._topic.topic_id.hex(), self._group.standing, []))
 
-    def _version(self) -> tuple[int, bool]:
-        is_wanted = bool(self.held) and self.holder.must_save
-        return self.holder.changes if is_wanted else 0, is_wanted
+    def _version(self) -> int:
+        return self.holder.changes if self.held else 0
 
     def _save(self) -> None:
         holder, version = self.holder, self._version()
@@ -215,7 +223,7 @@ class JoinRequests:
             if self._profile.troubles.get(log_name(self._topic.topic_id)) and not holder.is_disk_failing:
                 self._answer_again(is_failing=True)
         elif anyio.current_time() >= self._save_at:
-            entries = holder.entries() if version[1] else []
+            entries = holder.entries()
             self._is_saving, self._written = True, version
             job = partial(request_file.write, self._profile, self._name, entries)
             self._writer.submit(job, partial(self._saved, entries))

@@ -3,7 +3,7 @@
 Invariants:
 
 1. A request that is held leaves only by a record of the log, or for a later one of its own device.
-2. A device that saves requests answers ``held`` only for one that is on its disk.
+2. A device with a profile answers ``held`` only for a request that is on its disk.
 3. No request takes a place of an invited guest, or one of another group's ``OWN_PLACES``.
 """
 
@@ -82,11 +82,6 @@ class Holder:
         """Whether missed requests are worth asking for, which can cost a whole list's bytes."""
         return not self.is_full and len(self.held) <= MAX_APPLICATIONS // 2
 
-    @property
-    def must_save(self) -> bool:
-        """Whether this device is an admin's or a keeper, and has a profile."""
-        return self.has_disk and (self._group.keys.is_keeper or self._group.is_admin)
-
     def entries(self) -> list[tuple[Application, int]]:
         """Return what to save: each request, and how many versions its device has used."""
         return [(one, self._versions[key]) for key, one in self.held.items()]
@@ -106,7 +101,7 @@ class Holder:
     def answer(self, one: Application) -> Answer | None:
         """Take an applicant's own request. There is no answer to a false one, and none during its save."""
         answer = self._take(one)
-        if answer == "held" and self.must_save:
+        if answer == "held" and self.has_disk:
             device = one.request.device
             if self.saved.get(device) is not self._held[device]:
                 return "busy" if self.is_disk_failing else None

@@ -14,15 +14,19 @@ export function Requests({ room }: { room: Group }) {
       <p className="hint">
         {requests.length === 0
           ? "Nobody is asking."
-          : "Anybody can write any greeting. Whoever you approve can read all messages."}
+          : "Anybody can write any greeting and date. Whoever you approve can read all messages."}
         {isFull && " The list is full, so further requests are turned away."}
       </p>
       <ul className="rows">
-        {requests.map(({ id, greeting }) => (
+        {requests.map(({ id, greeting, claimedAtMs }) => (
           <li key={id} className="row">
             <p className="row-text">
               {greeting ? <q>{greeting}</q> : "No greeting"}{" "}
-              <span className="hint">Device #{shortId(id)}</span>
+              <span className="hint">
+                Device #{shortId(id)}
+                {claimedAtMs !== null &&
+                  `, claims to have asked on ${new Date(claimedAtMs).toLocaleDateString()}`}
+              </span>
             </p>
             <div className="buttons">
               <Button className="small primary" action={() => room.approve(id)}>
