@@ -226,11 +226,11 @@ async def test_a_keeper_that_is_removed_unawares_does_not_keep_an_applicant_to_i
     await has(eve, topic, "standing", "active", patience_s=20)
 
 
-@pytest.mark.parametrize("answer", ["declined", "withdrawn", "held"])
+@pytest.mark.parametrize("answer", ["declined", pytest.param("withdrawn", marks=pytest.mark.long), "held"])
 @in_town
 async def test_only_a_refused_applicants_pauses_grow_beyond_half_an_hour(town, monkeypatch, answer):
     for name in ("LONGEST_PAUSE_S", "LONGEST_UNANSWERED_S", "LONGEST_REFUSED_S"):  # A day takes too long.
-        monkeypatch.setattr(applicant, name, getattr(applicant, name, DAY_S) / 30, raising=False)
+        monkeypatch.setattr(applicant, name, getattr(applicant, name) / 30)
     ada, eve, calls = await start(town), await start(town), []
     topic = await group(ada, "club")
     await apply(eve, await door(ada, topic))
