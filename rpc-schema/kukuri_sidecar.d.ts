@@ -1521,6 +1521,8 @@ export interface JoinRequest {
   greeting: string;
   /** The invitation by which it asks. */
   invitation_id: string;
+  /** When the applicant says that it asked or last changed its greeting, in Unix ms. Nobody checks this, so it can be any date from 1970 to the year 10889. */
+  claimed_at_ms: number;
 }
 
 /** Events were dropped because the application read too slowly. `seq` identifies the first of them. If `topic_id` is null, the application may have missed state changes. Resynchronise with `health.get`, `peer.list` and `topic.list`. */
@@ -3831,7 +3833,7 @@ export interface Methods {
   "group.unhide": { params: GroupUnhideParams; result: GroupChangeResult };
   /** Let in somebody of `join_requests`, who need not be online. Only an admin can. */
   "group.approve": { params: GroupApproveParams; result: GroupChangeResult };
-  /** Turn down requests to join. Only a personal invitation then lets those devices in. Only an admin can. */
+  /** Turn down requests to join, until the invitation is replaced. Only an admin can. */
   "group.decline": { params: GroupDeclineParams; result: GroupChangeResult };
   /** Send a message that only one person and our own devices can read. Nobody needs to be online. */
   "group.send_private": { params: GroupSendPrivateParams; result: GroupSendPrivateResult };

@@ -1406,6 +1406,8 @@ class JoinRequest(TypedDict, total=False):
     """A stranger's own words, which prove nothing. Show them only as plain text."""
     invitation_id: Required[str]
     """The invitation by which it asks."""
+    claimed_at_ms: Required[int]
+    """When the applicant says that it asked or last changed its greeting, in Unix ms. Nobody checks this, so it can be any date from 1970 to the year 10889."""
 
 class LaggedEvent(EventHeader, total=False):
     """Events were dropped because the application read too slowly. `seq` identifies the first of them. If `topic_id` is null, the application may have missed state changes. Resynchronise with `health.get`, `peer.list` and `topic.list`."""
@@ -3655,7 +3657,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["group.decline"], /, *, timeout_s: float = ..., **params: Unpack[GroupDeclineParams]
     ) -> GroupChangeResult:
-        """Turn down requests to join. Only a personal invitation then lets those devices in. Only an admin can."""
+        """Turn down requests to join, until the invitation is replaced. Only an admin can."""
     @overload
     def __call__(
         self, method: Literal["group.send_private"], /, *, timeout_s: float = ..., **params: Unpack[GroupSendPrivateParams]
@@ -4147,7 +4149,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["group.decline"], /, *, timeout_s: float = ..., **params: Unpack[GroupDeclineParams]
     ) -> GroupChangeResult:
-        """Turn down requests to join. Only a personal invitation then lets those devices in. Only an admin can."""
+        """Turn down requests to join, until the invitation is replaced. Only an admin can."""
     @overload
     async def __call__(
         self, method: Literal["group.send_private"], /, *, timeout_s: float = ..., **params: Unpack[GroupSendPrivateParams]

@@ -322,6 +322,19 @@ async def test_a_member_with_0_9_0_still_answers_declined_at_a_new_link_but_take
     assert await town.talk([(topic, [ben, eve])]) < 30
 
 
+@in_town
+async def test_a_decline_can_be_repeated_after_its_link_has_gone(town):
+    ada, eve = await start(town), await start(town)
+    topic = await group(ada, "club")
+    await apply(eve, await door(ada, topic))
+    await lists(ada, topic, {eve: ""})
+    await decide(ada, "decline", topic, eve)
+    await replace_link(ada, topic)
+    records = len(core(ada, topic).log.entries)
+    await decide(ada, "decline", topic, eve)
+    assert len(core(ada, topic).log.entries) == records
+
+
 # --- the date ----------------------------------------------------------------------------------------------
 
 

@@ -50,7 +50,7 @@ TEXTS = {  # code: (message, remedy)
     ),
     "join_declined": (
         "An admin has declined or removed this device.",
-        "Ask an admin for a personal invitation.",
+        "Ask an admin for a personal invitation. Unless it was removed, it can also ask by a new link.",
     ),
     "invitation_unknown": (
         "Somebody asks to get in by an invitation that this device has not heard of.",
