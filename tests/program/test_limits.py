@@ -54,7 +54,7 @@ OF_ONE = """
     proto.history.pull.MAX_OPEN_SURVEYS node.history.timeline.cursors.MAX_WAITING_BYTES
     node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
     proto.group.keyring.MAX_EARLIER node.room_files.tracker.MAX_UNSAVED
-    proto.group.exchange.MAX_OFFERED_BYTES proto.group.exchange.MAX_KNOCKS
+    proto.group.exchange.MAX_OFFERED_BYTES proto.group.exchange.MAX_KNOCKS proto.group.gaps.MAX_REFUSED
     proto.group.holding.MAX_APPLICATIONS proto.group.holding.MAX_VERSIONS
     proto.group.holding.MAX_SHARED_PLACES
     node.peers.absences.MAX_NAMED node.topics.reunion.MAX_NOTED node.peers.dial_backoff.MAX_TRIED

@@ -7,6 +7,7 @@ import pytest
 from e2e.groups import bring, create, invite, put, reads, say
 from e2e.hosts import holds, until
 from e2e.kept_files import fetch, kept, share
+from kits.enrolment_kit import app, findings, gets, keepers_of, open_keeper, saved
 from kukuri_sidecar.errors import InvalidConfig, NotPermitted
 from kukuri_sidecar.node.servers import allowances
 from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
@@ -19,12 +20,6 @@ from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
 from sim.town.system import released_program
 from sim.town.town import in_town
-
-FIXED_PORT = {"net": {"bind_v4": "0.0.0.0:4433"}}
-
-
-async def open_keeper(town, config=NO_SERVERS, **options):
-    return await serve(town.laptop(config | FIXED_PORT, router="none"), **{"enrol": True} | options)
 
 
 async def restart(served, *lines, **options):
@@ -40,42 +35,12 @@ async def wipe(served):
     return await serve(served.laptop, enrol=True)
 
 
-async def app(town, *keepers, config=NO_SERVERS, router="none"):
-    host = Host(town.laptop(config | {"keepers": [one.address for one in keepers]}, router=router))
-    await host.laptop.start()
-    host.info = await host.call("node.info")
-    return host
-
-
-def saved(served):
-    return {one.group_id.hex() for one in EnrolledTable(served.laptop._profile).read("kept")}
-
-
 def stored(served):
     return {one.hex() for one in measure(served.laptop._profile)[0]}
 
 
-async def keepers_of(host, topic):
-    return (await host.call("group.members", topic_id=topic))["keepers"]
-
-
-async def gets(host, topic, served, within_s=20):
-    for _ in range(within_s):
-        await sleep(1)
-        if served.endpoint_id in host.laptop.neighbors(topic) and topic in saved(served):
-            break
-    assert (await keepers_of(host, topic), topic in saved(served)) == ([served.endpoint_id], True)
-    assert served.endpoint_id in host.laptop.neighbors(topic)
-    return topic
-
-
 async def invitations(host, topic):
     return [one["state"] for one in (await host.call("group.invitations", topic_id=topic))["invitations"]]
-
-
-async def findings(host, topic):
-    found = await host.call("topic.diagnose", topic_id=topic, timeout_ms=2_000)
-    return [one["code"] for one in found["findings"] if one["code"].startswith("keeper")]
 
 
 async def send(host, served, payload):

@@ -9,10 +9,10 @@ import pytest
 from e2e.groups import bring, create, say
 from e2e.hosts import join
 from e2e.kept_files import add, cached, fetch, kept, naming
+from kits.enrolment_kit import app, findings, gets, open_keeper
 from kits.freed_files import SMALL, keeps_only, picture
 from peers import released
 from sim.family import count, founder, guest, send, switch
-from sim.test_enrolment import app, findings, gets, open_keeper
 from sim.town.host import node
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
