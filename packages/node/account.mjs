@@ -63,6 +63,11 @@ export class AccountView {
     if (this.#isWanted) await this.read().catch(ignore);
   }
 
+  /** Any key of the settings may have changed, and so may the name. */
+  reload() {
+    return this.refresh();
+  }
+
   async name() {
     return (this.#info ?? (await this.read())).name;
   }
@@ -77,9 +82,9 @@ export class AccountView {
   async #read() {
     const { call, id, names } = this.#node;
     const told = await call("account.get").catch((error) => (error.kind === "method_not_found" ? NONE : Promise.reject(error)));
-    const name = told.store ? nameIn(await call("state.get", { topic_id: told.store, key: NAME_KEY })) : null;
     if (this.store && told.store !== this.store) this.state.reload();
-    this.store = told.store;
+    this.store = told.store; // From now on its events count, as one may overtake the name's answer.
+    const name = told.store ? nameIn(await call("state.get", { topic_id: told.store, key: NAME_KEY })) : null;
     const before = this.#info?.name ?? null;
     const info = (this.#info = infoOf(told, name, id()));
     if (name && name !== before) for (const one of names()) void one.adopt(before);

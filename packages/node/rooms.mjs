@@ -72,7 +72,11 @@ export class Rooms {
       inTurn: (work) => this.#inTurn(work),
       isOver: (error) => this.#isClosed || error.kind === "closed" || host.isDeath(error),
     });
-    this.#pump().catch((error) => this.#endAll(error));
+    this.#pump().catch((error) => {
+      // An app that has only listeners would see nothing but silence.
+      if (error instanceof TypeError) warn(`this node hears no more events, so open it again and report this bug: ${error.stack}`);
+      this.#endAll(error);
+    });
   }
 
   async join(which, options = {}) {

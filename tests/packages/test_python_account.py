@@ -6,7 +6,11 @@ from unittest.mock import ANY
 
 import pytest
 from kukuri_client import AccountDevice, Kukuri, RpcError, TestNetwork, aio
+from kukuri_client.rooms.account import AccountState
 from kukuri_client.rooms.joins import Joins
+from kukuri_client.rooms.lasting_names import name_entry
+from kukuri_client.rooms.state import NAME_KEY
+from kukuri_client.rooms.steps import Call, Until
 
 from kits.listeners import when
 from peers import released
@@ -46,6 +50,31 @@ def test_a_group_the_settings_and_the_name_follow_to_a_laptop(options):
         assert desktop.account.remove(laptop.id).exposed == []
         when(room, "standing", lambda standing: standing == "removed")
         assert arrived.empty()
+
+
+def test_a_name_that_changes_during_the_first_read_is_told(options, monkeypatch):
+    read = AccountState._read
+
+    def overtaken(self):
+        monkeypatch.setattr(AccountState, "_read", read)
+        steps = read(self)
+        get_name = steps.send((yield next(steps)))
+        outdated = yield get_name
+        store = get_name.params["topic_id"]
+        yield Call("state.set", {"topic_id": store, "entries": [name_entry(NAME_KEY, "Ada")]})
+        yield Call("node.set_offline", {"offline": True})
+        yield Until(lambda: self._node.switch.is_offline)  # The name's event came before.
+        with pytest.raises(StopIteration) as end:
+            steps.send(outdated)
+        return end.value.value
+
+    with Kukuri.open("desktop", **options) as node:
+        node.call("account.create")
+        node.call("node.set_offline", offline=True)
+        when(node, "offline", bool)  # The account's first events have passed.
+        node.set_offline(False)
+        monkeypatch.setattr(AccountState, "_read", overtaken)
+        assert when(node, "account", lambda info: info.name == "Ada")
 
 
 @pytest.mark.anyio

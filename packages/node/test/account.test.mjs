@@ -14,7 +14,7 @@ import { mask } from "../inspector/filter.mjs";
 import { Joins } from "../joins.mjs";
 import { connect } from "../page.mjs";
 import { accountStore, roomsStore, settingsStore } from "../stores.mjs";
-import { until } from "../testing/ports.mjs";
+import { portMain, until } from "../testing/ports.mjs";
 import { command, env, initialize, killSidecar } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
@@ -100,6 +100,43 @@ test("groups, settings and the name follow to a page on the laptop, until it is 
   killSidecar(desktop.sidecar.pid);
   await until(() => !own().unlocked);
   await assert.rejects(account.link(), { kind: "not_permitted" });
+});
+
+test("events go on after a change of the account that touches no setting", LIMIT, async (t) => {
+  const node = await open("busy");
+  t.after(() => node.close());
+  await node.account.create();
+  await node.account.get(); // From now on the node follows the account.
+  const changes = await node.subscribe({ types: ["state.changed"] });
+  await node.create("club"); // The account notes the group beside the settings.
+  for await (const { entries } of changes) if (entries.length === 0) break;
+  const views = node.account.settings.watch();
+  assert.deepEqual((await views.next()).value, []);
+  await node.account.settings.set("theme", "dark");
+  assert.equal((await views.next()).value[0].value, "dark");
+});
+
+test("a page gets a name that changes while it first reads the account", LIMIT, async (t) => {
+  const node = await open("renamed");
+  t.after(() => node.close());
+  await node.account.create();
+  const { port1, port2 } = new MessageChannel();
+  t.after(() => port2.close());
+  const port = portMain(port1);
+  let asked, release;
+  const idOf = (text) => JSON.parse(text).kukuri.id;
+  port.on("message", ({ data }) => data.includes('"state.get"') && (asked ??= idOf(data)));
+  port.postMessage = (text) => (asked && idOf(text) === asked ? (release = () => port1.postMessage(text)) : port1.postMessage(text));
+  void serve(node, port, { permissions: ["default"] });
+  const window = await connect(port2);
+  let name;
+  window.on("account", (info) => (name = info.name));
+  await until(() => release);
+  await node.account.setName("Ada");
+  await node.setOffline(true); // Once the page knows this, it has had the name's event.
+  await until(() => window.offline);
+  release();
+  await until(() => name === "Ada");
 });
 
 test("a page on a second device asks for approval only with askAnyway", LIMIT, async (t) => {

@@ -158,7 +158,9 @@ class AccountState:
     def hear(self, event: Json, run: int) -> None:
         """Take an event ``state.*`` of the settings."""
         self.shared.hear(event, run)
-        if any(one["key"] == NAME_KEY for one in event.get("entries", ())):
+        entries = event.get("entries")
+        # Without entries, any key may have changed.
+        if entries == [] or any(one["key"] == NAME_KEY for one in entries or ()):
             self.changed()
 
     def read(self) -> Steps[AccountInfo]:
@@ -231,12 +233,13 @@ class AccountState:
         except RpcError as error:
             if error.kind != "method_not_found":
                 raise
-        if told["store"]:
-            name = name_in((yield Call("state.get", {"topic_id": told["store"], "key": NAME_KEY})))
         if self.id and told["store"] != self.id:
             self.shared.reload()
+        self.id = told["store"] or ""  # From now on its events count, as one may overtake the name's answer.
+        if told["store"]:
+            name = name_in((yield Call("state.get", {"topic_id": told["store"], "key": NAME_KEY})))
         before = self._info.name if self._info else None
-        self.id, self._info = told["store"] or "", _info_of(told, name, self._node.id)
+        self._info = _info_of(told, name, self._node.id)
         for names in self._node.names() if name and name != before else ():
             names.may_adopt(before)
         listeners = self._listeners
