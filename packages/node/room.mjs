@@ -6,7 +6,7 @@ import { Group, personOf } from "./group.mjs";
 import { FROM_NOW, NAMED, ON_EARLY, ON_INVALID, STORED, UNASKED, UNSENT } from "./inside.mjs";
 import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
-import { notesIn } from "./notes.mjs";
+import { notesIn, withoutNote } from "./notes.mjs";
 import { addBlob, blobOf, urlOf } from "./page/files.mjs";
 import { bytesOf, decode, encode, fromBase64, isBlob, isTable, toBase64, warnOfLosses } from "./payload.mjs";
 import { countOptionsOf, explainOlder, filtersOf, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
@@ -171,6 +171,10 @@ export class Room {
   /** The sidecar calls it `request`, which here is a method. */
   get requestState() {
     return this.#group.view.request ?? null;
+  }
+
+  get otherDeviceAsks() {
+    return this.#group.view.other_device_asks ?? false;
   }
 
   get adminsOnly() {
@@ -671,6 +675,7 @@ export class Room {
   }
 
   #regroup(before) {
+    if (!this.otherDeviceAsks) Object.assign(this, withoutNote(this, "other_device_asks"));
     void this.#names.refresh();
     for (const person of before.hidden ?? []) if (!this.#group.view.hidden?.includes(person)) this.#loops.unhidden(person);
     if (before.standing !== this.standing) this.#emit("standing", this.standing);

@@ -561,6 +561,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   readonly awaitsApproval: boolean;
   /** While `awaitsApproval`: `held` once a member or keeper has the request, and `busy` if their lists are full. The node keeps asking. */
   readonly requestState: "unsent" | "held" | "busy" | null;
+  /** While `awaitsApproval`: this device sends no request, and follows another device of the account once that is approved. */
+  readonly otherDeviceAsks: boolean;
   /** Only admins can post, edit and write shared keys. */
   readonly adminsOnly: boolean;
   /** The ruling that keeps this device from posting, or null. */

@@ -117,8 +117,8 @@ export function offlineStore(node) {
 export function roomStore(given) {
   return storeOf(given, "room", { data: /** @type {Api.RoomInfo | undefined} */ (undefined) }, ({ get, set, defer }, room) => {
     const show = () => {
-      const { name, standing, person, role, inDoubt, away, awaitsApproval, requestState, adminsOnly, ruling, hidden } = room;
-      set({ data: reuse(get().data, { name, standing, person, role, inDoubt, away, awaitsApproval, requestState, adminsOnly, ruling, hidden, mine: room.state.mine }) });
+      const { name, standing, person, role, inDoubt, away, awaitsApproval, requestState, otherDeviceAsks, adminsOnly, ruling, hidden } = room;
+      set({ data: reuse(get().data, { name, standing, person, role, inDoubt, away, awaitsApproval, requestState, otherDeviceAsks, adminsOnly, ruling, hidden, mine: room.state.mine }) });
     };
     for (const event of /** @type {const} */ (["name", "standing", "people", "members"])) defer(room.on(event, show));
   });

@@ -122,12 +122,28 @@ def test_a_second_device_asks_for_approval_only_with_ask_anyway(options):
         desktop.account.set_name("Ada")
         laptop.account.join(desktop.account.link())
         assert when(laptop, "account", lambda info: info.name == "Ada")
-        assert laptop.join(link).notes[0].code == "other_device_asks"
+        room = laptop.join(link)
+        assert (room.notes[0].code, room.other_device_asks) == ("other_device_asks", True)
         requests = Queue()
         club.on("join_request", requests.put)
         laptop.join(link, ask_anyway=True)
         while requests.get(timeout=DEADLINE_S).id != laptop.id:
             pass
+        assert not room.other_device_asks
+
+        other = admin.create("other")
+        desktop.join(link := other.invite(approval=True))
+        desktop.account.unlock(recovery)
+        desktop.account.set_name("Ada L.")
+        assert when(laptop, "account", lambda info: info.name == "Ada L.")
+        room = laptop.join(link)
+        assert room.other_device_asks
+        when(other, "people", lambda _: other.join_requests)
+        other.decline(desktop.id)
+        when(room, "people", lambda _: room.request_state == "held")
+        (unsaved,) = room.notes  # These nodes have no profile.
+        assert (room.other_device_asks, room.note) == (False, unsaved.message)
+        assert "not remembered" in unsaved.message
 
 
 def test_ask_anyway_is_not_repeated_after_a_crash():

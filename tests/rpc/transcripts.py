@@ -91,6 +91,7 @@ OPTIONAL = {
         "join_requests_full",
         "awaits_approval",
         "request",
+        "other_device_asks",
     ],
     "join_attempts": [
         "joined_at_ms",

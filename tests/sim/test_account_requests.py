@@ -7,6 +7,7 @@ import pytest
 
 from kits.account_kit import get, group, link, members, restart, sees, shows, start, until
 from kits.door_kit import apply, connected, decide, door, has, lists
+from kukuri_sidecar.events import GroupChangedEvent
 from peers import released
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
@@ -275,3 +276,16 @@ async def test_0_9_0_asks_from_the_profile_of_a_device_that_waits(town, leaves_a
     await laptop.start()
     await decide(ada, "approve", topic, laptop if leaves_account else phone)
     await has(laptop, topic, "standing", "active", patience_s=90)
+
+
+@in_town
+async def test_the_host_hears_that_a_device_stops_waiting_although_no_member_answers(town):
+    ada, phone, laptop, topic, invitation = await cast(town)
+    await in_turn(invitation, phone, laptop)
+    assert [await members(one, topic, "other_device_asks") for one in (phone, laptop)] == [False, True]
+    await ada.quit()
+    events = []
+    laptop.on_event = events.append
+    await phone.call("topic.leave", topic_id=topic)
+    await has(laptop, topic, "other_device_asks", False)
+    assert topic in [one.topic_id for one in events if isinstance(one, GroupChangedEvent)]

@@ -315,7 +315,7 @@ async def test_who_is_approved_and_removed_unheard_is_removed_and_then_declined(
         await eve.call("group.wait", topic_id=topic)
     assert "declined" not in [one.standing for one in of_kind(eve, GroupChangedEvent)]
     await apply(eve, link)
-    with pytest.raises(JoinDeclined, match="or removed"):
+    with pytest.raises(JoinDeclined, match="was removed: only a personal"):
         await eve.call("group.wait", topic_id=topic)
 
 

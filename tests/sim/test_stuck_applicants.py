@@ -9,7 +9,7 @@ import pytest
 
 from kits.account_kit import group, members, restart
 from kits.door_kit import apply, decide, door, has, lists, start
-from kukuri_sidecar.events import GroupJoinRequestEvent, PeerStateEvent
+from kukuri_sidecar.events import GroupChangedEvent, GroupJoinRequestEvent, PeerStateEvent
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.groups import applicant
 from kukuri_sidecar.node.storage import profile
@@ -46,6 +46,11 @@ async def replace_link(admin, topic):
     made = await admin.call("topic.invite", topic_id=topic, approval=True)
     await admin.call("group.withdraw", topic_id=topic, invitation_id=made["invitation_id"])
     return await door(admin, topic)
+
+
+async def advice(laptop, topic):
+    found = (await laptop.call("topic.diagnose", topic_id=topic, timeout_ms=0))["findings"][0]
+    return found["code"], found["remedy"]
 
 
 async def run_as(laptop, program):
@@ -357,3 +362,57 @@ async def test_admins_get_the_date_that_the_applicant_claims(town, date_ms):
     (event,) = [one for one in ada.events if isinstance(one, GroupJoinRequestEvent)]
     (listed,) = await members(ada, topic, "join_requests")
     assert [event.join_requests[0].claimed_at_ms, listed["claimed_at_ms"]] == [date_ms, date_ms]
+
+
+@in_town
+async def test_a_removed_device_hears_of_the_refusal_and_is_not_sent_to_a_new_link(town):
+    ada, eve, max_ = [await start(town) for _ in range(3)]
+    topic = await group(ada, "club", max_)
+    link, events = await door(ada, topic), []
+    await decide(ada, "remove", topic, max_)
+    await has(max_, topic, "standing", "removed")
+    await apply(eve, link)
+    await lists(ada, topic, {eve: ""})
+    await decide(ada, "decline", topic, eve)
+    max_.on_event = events.append
+    for one in (eve, max_):
+        await apply(one, link)
+        await has(one, topic, "standing", "declined")
+    assert [one.standing for one in events if isinstance(one, GroupChangedEvent)][-1] == "declined"
+    for one, was_removed in ((eve, False), (max_, True)):
+        code, remedy = await advice(one, topic)
+        assert (code, "No link" in remedy) == ("join_declined", was_removed)
+        assert ("only a personal invitation" in str(core(one, topic).standing_error())) == was_removed
+
+
+@in_town
+async def test_opening_a_withdrawn_link_does_not_silence_an_applicant_whose_request_is_held(
+    town, monkeypatch
+):
+    for name in ("LONGEST_PAUSE_S", "LONGEST_UNANSWERED_S", "LONGEST_REFUSED_S"):  # A day takes too long.
+        monkeypatch.setattr(applicant, name, getattr(applicant, name) / 120)
+    ada, eve = await start(town), await start(town)
+    old = await door(ada, topic := await group(ada, "club"))
+    await apply(eve, await replace_link(ada, topic))
+    await has(eve, topic, "request", "held")
+    await apply(eve, old)
+    await has(eve, topic, "standing", "withdrawn")
+    await restart(eve)
+    calls = []
+
+    def note(event):
+        if isinstance(event, PeerStateEvent) and event.state == "connected":
+            calls.append(town.now)
+
+    ada.on_event = note
+    await sleep(400)
+    assert max(later - earlier for earlier, later in pairwise([*calls, town.now])) <= 1_800 / 120 + 15
+    await lists(ada, topic, {eve: ""})
+    code, remedy = await advice(eve, topic)
+    assert (code, "earlier" in remedy) == ("invitation_withdrawn", True)
+
+    await apply(eve, await replace_link(ada, topic))
+    await has(eve, topic, "request", "held")
+    await replace_link(ada, topic)
+    await has(eve, topic, "standing", "withdrawn")
+    assert await advice(eve, topic) == ("invitation_withdrawn", "Ask an admin for a new invitation.")

@@ -152,9 +152,12 @@ test("a page on a second device asks for approval only with askAnyway", LIMIT, a
   await second.account.join(await first.account.link());
   await arrived;
   const window = await page(t, second, "talk");
-  assert.deepEqual((await window.join(invitation)).notes.map(({ code }) => code), ["other_device_asks"]);
+  const [shown, own] = [await window.join(invitation), await second.join(invitation)];
+  for (const room of [shown, own]) assert.deepEqual([room.otherDeviceAsks, room.notes.map(({ code }) => code)], [true, ["other_device_asks"]]);
   await window.join(invitation, { askAnyway: true });
   await until(() => club.joinRequests.some(({ id }) => id === second.id));
+  await until(() => own.requestState === "held");
+  for (const room of [shown, own]) assert.deepEqual([room.otherDeviceAsks, room.note, room.notes], [false, null, []]);
 });
 
 test("askAnyway is not repeated after a crash", () => {

@@ -124,6 +124,11 @@ class RoomBase:
         return self._state.group.view.request
 
     @property
+    def other_device_asks(self) -> bool:
+        """Whether this node sends no request, and follows another device of the account."""
+        return self._state.group.view.other_device_asks
+
+    @property
     def admins_only(self) -> bool:
         """Whether only admins can post, edit and write shared keys."""
         return self._state.group.view.admins_only

@@ -136,6 +136,7 @@ class View:
     join_requests_full: bool = False
     awaits_approval: bool = False
     request: RequestState | None = None
+    other_device_asks: bool = False
 
 
 class Room(Protocol):
@@ -307,6 +308,7 @@ class Group:
             told.get("join_requests_full", False),
             told.get("awaits_approval", False),
             told.get("request"),
+            told.get("other_device_asks", False),
         )
         if view != self.view:
             before, self.view = self.view, view

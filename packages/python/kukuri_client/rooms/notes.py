@@ -55,6 +55,16 @@ def warning_of(told: Mapping[str, Any]) -> Noted | None:
     return noted(told["note"], told) if told.get("note") else None
 
 
+def without(warning: Noted | None, code: str) -> Noted | None:
+    """Return a warning without a note that no longer holds."""
+    if warning is None or all(one.code != code for one in warning.notes):
+        return warning
+    rest = [one for one in warning.notes if one.code != code]
+    made = Noted("; ".join(one.message for one in rest))
+    made.notes = rest
+    return made or None
+
+
 def log_warning(warning: Noted | None) -> None:
     """Log a warning, if there is one. Its record has the attribute ``notes``."""
     if warning:

@@ -20,7 +20,7 @@ from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.json_faults import require_json
 from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Host, Loops
-from kukuri_client.rooms.notes import Noted, warning_of
+from kukuri_client.rooms.notes import Noted, warning_of, without
 from kukuri_client.rooms.options import EntryOptions
 from kukuri_client.rooms.queries import SCAN_S, explaining_older, read_counts, read_pages, require_well_formed
 from kukuri_client.rooms.reader import Reader
@@ -421,6 +421,8 @@ class RoomState:
     def regroup(self, before: View) -> None:
         """Tell the listeners that the group's view has changed."""
         view = self.group.view
+        if not view.other_device_asks:
+            self.note = without(self.note, "other_device_asks")
         if before.standing != view.standing:
             self.emit("standing", view.standing)
         self.emit("people", self.names.people)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 import anyio
 from msgspec.structs import replace
@@ -38,6 +39,9 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.patience import Fixed, patience_s
 from kukuri_sidecar.wire.ids import EndpointId
 
+if TYPE_CHECKING:
+    from kukuri_sidecar.proto.group.group import Group
+
 ANSWER_S = 4.0  # Neighbours get this long to answer, which exceeds the wait for their offers.
 NETWORK_CHECKS = (
     *("captive_portal", "udp.egress", "clock.skew", "dns.resolver", "limits"),
@@ -52,6 +56,16 @@ _SHUT_OUT: dict[Standing | None, str] = {
     "full": "group_full",
     "declined": "join_declined",
 }
+_DECLINED_AS_REMOVED = Finding(
+    "join_declined",
+    "This device was removed from the group.",
+    "Ask an admin for a personal invitation. No link that needs approval lets it in again.",
+)
+_WITHDRAWN_BUT_HELD = Finding(
+    "invitation_withdrawn",
+    "The invitation that was opened last is withdrawn, but an admin may still approve an earlier request.",
+    "Open the invitation of the earlier request again. If that is withdrawn too, ask an admin for a new one.",
+)
 _ANSWERED = {"held": "awaiting_approval", "busy": "requests_full"}
 
 
@@ -70,6 +84,7 @@ class TopicDiagnosis:
         self.of_enrolment: list[Finding] = []
         self.awaited: list[EndpointId] = []  # The account's device that asks for approval in our place.
         self.split_from: list[EndpointId] = []  # The account's devices that are another person here.
+        self.group: Group | None = None
         self._node, self._insight, self._topic, self._standing = node, insight, topic, standing
         self._around = ProbeContext(context.secret.endpoint_id, node, context.rng, context.wall_ms)
         self._unknown_guests = unknown_guests
@@ -134,7 +149,7 @@ class TopicDiagnosis:
         if guests := self._unknown_guests():
             yield finding("invitation_unknown", guests)
         if certain := self._certain():
-            yield from (finding(one, self.awaited if one == "other_device_asks" else ()) for one in certain)
+            yield from map(self._certain_finding, certain)
         else:
             yield from self._connection_findings()
         if self.split_from:
@@ -188,6 +203,13 @@ class TopicDiagnosis:
             "other_device_asks" if self.awaited else None,
         ]
         return [code for code in codes if code]
+
+    def _certain_finding(self, code: str) -> Finding:
+        if code == "join_declined" and self.group and self.group.was_removed:
+            return _DECLINED_AS_REMOVED
+        if code == "invitation_withdrawn" and self.group and self.group.keys.is_earlier_held:
+            return _WITHDRAWN_BUT_HELD
+        return finding(code, self.awaited if code == "other_device_asks" else ())
 
     def _is_heard(self) -> bool:
         connections = map(self._node.peers.connection, self._topic.join.neighbors)

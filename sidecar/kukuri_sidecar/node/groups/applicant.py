@@ -128,6 +128,14 @@ class Applicant:
         """Whether another device of the account asks in our place. ``ask`` is called when that ends."""
         return isinstance(keys := self._topic.keys, GroupKeys) and keys.defers
 
+    @property
+    def _is_refused(self) -> bool:
+        """Whether this round had only refusals. A withdrawal says nothing of a request by another link."""
+        keys = self._topic.keys
+        if "withdrawn" in self._answers and isinstance(keys, GroupKeys) and keys.is_earlier_held:
+            return False
+        return bool(self._answers) and self._answers <= _REFUSALS
+
     def _begin_round(self, now: float) -> None:
         if self._defers:
             self.stop()
@@ -162,7 +170,7 @@ class Applicant:
 
     def _hang_up(self, now: float) -> None:
         if self._next_round_at == inf and self._rounds:
-            if self._answers and self._answers <= _REFUSALS:
+            if self._is_refused:
                 self._refused_rounds += 1
             most_s = self._longest_pause_s()
             self._next_round_at = now + backoff(self._rounds, self._rng, least_s=FIRST_PAUSE_S, most_s=most_s)

@@ -81,6 +81,7 @@ class JoinRequests:
         self._applicant: Applicant | None = None
         self._own_keys, self._own_view = self._group.keys, tuple[object, ...]()
         self._log_size = len(self._group.log.entries)
+        self._told_defers = self._group.defers
         self._is_refusal_old = self._group.keys.refusal is not None  # It is from an earlier run.
 
     # --- for the host --------------------------------------------------------------------------------------
@@ -149,7 +150,9 @@ class JoinRequests:
             self._set_applying(group.defers or group.own_application() is not None)
         if applicant := self._applicant:
             answers = list(self._exchange.take_answers())
-            if self._own_keys is not group.keys:
+            if (old := self._own_keys) is not group.keys:
+                is_left_open = old.is_held and not old.refusal and old.door != group.keys.door
+                group.keys.is_earlier_held = old.is_earlier_held or is_left_open
                 applicant.start_over()
                 answers.clear()
             if answers:
@@ -160,7 +163,13 @@ class JoinRequests:
                 applicant.heard(answer)
             if size > self._log_size and topic.is_open:
                 applicant.got_records(self._exchange.sessions)
+            if "held" in answers:  # This request has taken the earlier one's place.
+                group.keys.is_earlier_held = False
         self._own_keys, self._log_size = group.keys, size
+        if self._told_defers != group.defers:
+            self._told_defers = group.defers
+            if group.standing == "waiting":  # Any other standing has its own event.
+                self._changed()
         # The periodic save of the topics writes this.
         group.keys.refusal = (
             group.refusal if applicant and group.refusal in ("declined", "withdrawn") else None
@@ -193,7 +202,7 @@ class JoinRequests:
         applicant = None
         if self._applicant:
             self._applicant.stop(lingers=True)
-            self._group.keys.is_held = False
+            self._group.keys.is_held = self._group.keys.is_earlier_held = False
         else:
             request: RequestState = "held" if self._group.keys.is_held else "unsent"
             applicant = Applicant(topic, self._peers, self._membership.greet, self._own_changed, request)

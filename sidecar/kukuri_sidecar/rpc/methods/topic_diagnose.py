@@ -111,6 +111,7 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
         membership = node.groups.open.get(topic_id)
         guests = membership.unknown_guests if membership else list
         diagnosis = TopicDiagnosis(node, node.insight, topic, lambda: node.groups.standing(topic_id), guests)
+        diagnosis.group = membership.group if membership else None
         if membership and (account := node.accounts.current):
             diagnosis.awaited, diagnosis.split_from = account.awaited(topic_id), account.split_from(topic_id)
         deadline = anyio.current_time() + params.timeout_ms / MS_PER_S

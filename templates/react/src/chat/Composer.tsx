@@ -12,7 +12,9 @@ const REQUEST_STATES = {
 
 /** Why this device cannot write, or null. */
 function obstacleOf(room: Omit<RoomInfo, "mine">) {
-  const { standing, awaitsApproval, requestState, ruling } = room;
+  const { standing, awaitsApproval, requestState, otherDeviceAsks, ruling } = room;
+  if (otherDeviceAsks)
+    return "Your other device has asked to join. This one follows once that is approved and online.";
   if (awaitsApproval)
     return `An admin has to approve you. ${REQUEST_STATES[requestState ?? "unsent"]}`;
   if (standing === "waiting") return "Waiting for a member to let you in…";
