@@ -1245,6 +1245,8 @@ export interface GroupMembersResult {
   join_requests_full: boolean;
   /** While `awaits_approval`. `unsent`: nobody has answered since the start. `held`: one has the request. `busy`: those that were asked have no room. The node keeps asking, except that it stays `unsent` while another device of the account asks in its place. */
   request: "busy" | "held" | "unsent" | null;
+  /** true: this node sends no request, and follows another device of the account. */
+  other_device_asks: boolean;
 }
 
 /** Params of the methods that need only the group. */

@@ -1154,6 +1154,8 @@ class GroupMembersResult(TypedDict, total=False):
     """For an admin. true: further requests are turned away until some are decided."""
     request: Required[Literal["busy", "held", "unsent"] | None]
     """While `awaits_approval`. `unsent`: nobody has answered since the start. `held`: one has the request. `busy`: those that were asked have no room. The node keeps asking, except that it stays `unsent` while another device of the account asks in its place."""
+    other_device_asks: Required[bool]
+    """true: this node sends no request, and follows another device of the account."""
 
 class GroupParams(TypedDict, total=False):
     """Params of the methods that need only the group."""
