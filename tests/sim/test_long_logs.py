@@ -98,6 +98,22 @@ async def test_an_approved_applicant_stays_until_it_has_the_log(town, is_old):
 
 
 @in_town
+async def test_a_device_that_returns_is_not_its_former_person_while_the_log_arrives(town):
+    club = await Club(town).found()
+    late = await club.bring()
+    former = (await late.call("group.wait", topic_id=club.topic_id))["person"]
+    await club.grow(30, 0)
+    assert await club.level(club.owner, late) < inf
+    await late.call("topic.leave", topic_id=club.topic_id)
+    await sleep(5)
+    late.router.set_line(LINE)
+    await club.invite(late)
+    person = (await late.call("group.wait", topic_id=club.topic_id, timeout_ms=120_000))["person"]
+    assert person not in (former, None)
+    await catches_up(club, late)
+
+
+@in_town
 async def test_the_diagnosis_names_missing_records_even_after_their_sender_has_gone(town):
     club, late = await falls_behind(town, is_new=False)
     await sleep(15)

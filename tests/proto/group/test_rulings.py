@@ -314,3 +314,29 @@ def test_a_person_with_two_grants_goes_with_both(step):
     level(story.ada, story.fay, story.stranger)
     roster = story.ada.roster
     assert (len(roster.persons()), len(roster.active), roster.away(), story.ada.in_doubt()) == (4, 4, [], [])
+
+
+@pytest.mark.parametrize("keeps_person", [False, True])
+@pytest.mark.parametrize("is_admin", [False, True])
+def test_whoever_leaves_is_not_in_doubt_by_a_void_second_approval(is_admin, keeps_person):
+    story = Story().tell("ada approves, gus approves, ada demotes gus")
+    if is_admin:
+        story.tell("ada promotes stranger")
+    level(ada := story.ada, stranger := story.stranger)
+    stranger.keeps_person = keeps_person
+    stranger.leave()
+    level(ada, stranger)
+    assert (ada.in_doubt(), stranger.standing) == ([], "removed")
+    assert not ada.rulings.is_declined(stranger.device.endpoint_id)
+
+
+def test_an_admin_by_one_of_two_grants_leaves_and_may_ask_again():
+    story = Story()
+    for admin in ("fay", "gus"):
+        story.do(admin, "approves")
+    level(story.ada, story.fay)
+    level(story.tell("ada promotes stranger").ada, stranger := story.stranger)
+    stranger.leave()
+    level(story.ada, stranger)
+    assert stranger.standing == "removed"
+    assert not story.ada.rulings.is_declined(stranger.device.endpoint_id)

@@ -117,6 +117,7 @@ class Account:
             # This admission follows the first two records, so that any peer can take it.
             for entry in found(secret, home.device, home.rng, home.wall_ms, is_new=False).log.entries:
                 home.log.add(encode_record(entry.record), is_trusted=True)
+            home.is_new = False  # It awaits nobody's log.
             home.wrote()
         self._paper = self._paper or Paper(home, homes.paper_key(secret), self.ledger.labels)
         if standing is None:
