@@ -270,10 +270,10 @@ class Life(ModeratedGroup):
         await self.until(f"the admins list {device}", is_listed)
 
     async def _ask_again(self, device):
-        """Ada must list a device that has never been in, unless a decline still binds."""
+        """Ada must list a device that has never been in, unless a decline or a removal binds."""
         door, view = await self._door(), self.view(self.ada)
-        is_declined = view.is_declined(device.laptop.id, device.asks_as)
-        if not is_declined:
+        persons = [person for person, one in self.persons.items() if one is device]
+        if not view.is_declined(device.laptop.id, persons):
             await self._ask(device, self.ada)
             self.seen["a decline has lapsed"] += bool(view.of(device.laptop.id, "decline"))
             return

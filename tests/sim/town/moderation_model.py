@@ -68,11 +68,13 @@ class View:
         found = self._rulings(door, "door")
         return bool(found) and all(one.is_on for one in found)
 
-    def is_declined(self, device, person):
-        """Rule 5, for a device that asks as ``person`` and has never been in."""
+    def is_declined(self, device, persons):
+        """Rule 5, for a device that has never been in. Admins have approved it as ``persons``, in vain."""
+        if any(self.counts(one) for person in persons for one in self.of(person, "remove")):
+            return True
         doors = [one for one in self._acts if one.kind == "door" and self.is_open(one.subject)]
         binds = any(one.past.intersection(doors) for one in self._rulings(device, "decline"))
-        return binds and not self.was_let_in(person)
+        return binds and not any(map(self.was_let_in, persons))
 
     def forbids(self, person, kind, receiver=None):
         """Return the ruling that forbids a write, or None."""
