@@ -28,6 +28,7 @@ from kukuri_sidecar.proto.gossip.events import (
 from kukuri_sidecar.proto.gossip.limits import PeerPolicy, TopicCounters
 from kukuri_sidecar.proto.gossip.passive_view import PassiveView
 from kukuri_sidecar.proto.gossip.requests import Request, Requests
+from kukuri_sidecar.proto.gossip.rings import Rings
 from kukuri_sidecar.proto.gossip.seekers import Seekers
 from kukuri_sidecar.proto.gossip.shuffle_pace import ShufflePace
 from kukuri_sidecar.proto.gossip.shuffles import ShuffleBuilder
@@ -78,11 +79,13 @@ class HyParView:
         "_joins",
         "_may_echo",
         "_me",
+        "_paused_until",
         "_peer_data",
         "_pending",
         "_policy",
         "_refill_at",
         "_refill_delay_s",
+        "_rings",
         "_rng",
         "_seekers",
         "_shuffle_at",
@@ -141,6 +144,8 @@ class HyParView:
         self._shuffle_pace = ShufflePace(config)
         self._refill_at = inf
         self._refill_delay_s = config.first_refill_s
+        self._rings = Rings(rng)
+        self._paused_until = -inf  # Until then we fill no free slot, so that a ring of requests ends.
         self._is_member = False  # True if we have ever had a neighbor in this topic.
         self.due = self._shuffle_at
 
@@ -377,6 +382,8 @@ class HyParView:
             priority = Priority.LOW
         # A low-priority request needs a free slot; a high-priority request may evict a neighbor.
         if not self._add_active(sender, priority, now, out):
+            if was_asked:
+                self._rings.refused_yes(now)
             return False
         if (request is not None and request.is_choice) or (hold is not None and hold.is_choice):
             self.chosen[sender] = None
@@ -396,6 +403,8 @@ class HyParView:
             reason = DownReason.EVICTED_US if message.alive else DownReason.LEFT
             self._remove_active(sender, reason, now, out)
             out.append(DropPeer(sender, self._topic_id))
+            if message.alive and self.active:
+                self._paused_until = now + self._rings.pause_s(self._answered.get(sender, -inf), now)
             self._refill(now, out, skip=sender)
         else:
             out.append(DropPeer(sender, self._topic_id))
@@ -540,6 +549,7 @@ class HyParView:
         if reason in (DownReason.EVICTED, DownReason.EVICTED_US):
             self._add_passive(peer, None, None, out)
             self.passive.leaving[peer] = None
+        self._paused_until = -inf
         self._refill_delay_s = self._config.first_refill_s
         self._shuffle_delay_s = self._config.first_shuffle_s
         self._schedule_refill(now)
@@ -572,6 +582,10 @@ class HyParView:
         waiting = sum(1 for peer in self._pending if peer not in self.active)
         free = self._config.active_view - len(self.active) - waiting
         if free <= 0:
+            return
+        if now < self._paused_until:
+            self._refill_at = self._paused_until
+            self.due = min(self.due, self._refill_at)
             return
         if all(peer in self._pending for peer in self.passive):
             self.passive.take_reserve(lambda peer: self.is_eligible(peer) and peer not in self.active)
