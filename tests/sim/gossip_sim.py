@@ -23,6 +23,7 @@ from kukuri_sidecar.proto.gossip.events import (
     GossipEffect,
     GossipInput,
     JoinTopic,
+    NeighborUp,
     PeerDisconnected,
     Received,
     Send,
@@ -36,6 +37,7 @@ UPSTREAM_SEEDS = (0, 1, 212312388123, 123)  # iroh-gossip simulations/all.toml
 BOOTSTRAP_TRIPS = 20  # sim.rs, BootstrapMode::Single
 ROUND_TIMEOUT_S = 5.0  # sim.rs, gossip_round_timeout
 AFTER_LAST_MESSAGE_S = 1e-6  # sim.rs, kill_connection
+REST_TRIPS = 30  # A ring of requests makes new neighbors every three trips.
 
 # Measured with iroh-gossip 0.101.0: RMR, LDH, duration in ms; no message was missed.
 RUST = {
@@ -97,6 +99,7 @@ class GossipSim:
         self.dial_timeout_s: float | None = None
         self.payloads = 0  # Gossip messages received
         self.controls = 0  # all other messages received
+        self.new_neighbors = 0  # counted at both ends
         for _ in range(count):
             self.add_node()
 
@@ -214,6 +217,15 @@ class GossipSim:
             for other in view.neighbors:
                 assert node.id in neighbors.get(other, ()), f"{node.number} counts on {other}, not mutual"
 
+    def check_rest(self) -> None:
+        """Let time pass, and assert that a swarm that has been quiet for a while keeps its neighbors."""
+        before = self.new_neighbors
+        self.run(REST_TRIPS * self.links.config.latency_s[1])
+        # A Shuffle may still bring two members with a free place together.
+        assert self.new_neighbors - before <= 4, (
+            f"{self.new_neighbors - before} new neighbors in a quiet swarm"
+        )
+
     # --- iroh-gossip's rounds -------------------------------------------------------------------------------
 
     def round(self, messages: list[tuple[int, bytes]]) -> RoundStats:
@@ -256,6 +268,8 @@ class GossipSim:
                     self._send(node, self._number[peer], effect.message)
             elif isinstance(effect, Delivered):
                 self.on_delivered(node, effect)
+            elif isinstance(effect, NeighborUp):
+                self.new_neighbors += 1
         for effect in effects:
             if isinstance(effect, ClosePeer):
                 self._close(node, self._number[effect.peer])

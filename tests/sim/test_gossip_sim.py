@@ -45,6 +45,7 @@ def test_upstreams_hard_gates(scenario: str, count: int, seed: int) -> None:
     assert figures.rmr < max_rmr
     sim.run(2.0)
     sim.check_invariants()
+    sim.check_rest()
 
 
 @pytest.mark.parametrize(("scenario", "count"), [("single", 100), ("multi", 100), ("all", 20)])
@@ -77,6 +78,7 @@ def test_a_thousand_nodes() -> None:
     assert sim.mean_active() >= 4.98
     assert sim.largest_component() == 1_000
     sim.check_invariants()
+    sim.check_rest()
 
 
 def test_the_same_seed_gives_the_same_run() -> None:

@@ -1,8 +1,9 @@
 """What the people of a life expect of their computers. It is judged only by what the API shows them."""
 
 import json
+from asyncio import sleep
 from base64 import b64decode
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 
@@ -142,6 +143,16 @@ async def refuse_leaks(room):
             raise Broken(
                 f"{device.name} is not in the owner's lists of {room.name}, but reads {some(leaked)}"
             )
+
+
+async def expect_rest(laptops, seconds):
+    """Let a quiet time pass, in which nobody may gain the same neighbour again and again."""
+    read = {one: len(one.events) for one in laptops}
+    await sleep(seconds)
+    for laptop, start in read.items():
+        ups = [one for one in laptop.events[start:] if type(one).__name__ == "NeighborUpEvent"]
+        if (times := max(Counter((one.topic_id, one.endpoint_id) for one in ups).values(), default=0)) > 2:
+            raise Broken(f"{laptop.id[:8]} gained one neighbour {times} times in {seconds:g} quiet seconds")
 
 
 async def notes(device):

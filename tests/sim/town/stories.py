@@ -4,6 +4,7 @@ from asyncio import sleep
 from dataclasses import dataclass, field
 from itertools import combinations
 
+from sim.town.expectations import expect_rest
 from sim.town.streams import Streams
 from sim.town.system import OURS, released_program
 from sim.town.town import run
@@ -12,6 +13,7 @@ WITH_RELEASE_EVERY = 5  # In every fifth story, one of the friends runs 0.4.0.
 WITH_STREAMS_EVERY = 3  # The others have none, as a stream's probes also help its friends to meet.
 STORY_S = 1_200.0
 SOON_S, AT_ONCE_S = 30.0, 10.0
+SETTLED_S, REST_S = 60.0, 10.0  # A pause that is long enough for both ends with a check of rest.
 SAVED_S = 120.0  # A kill does not undo a meeting that is this old.
 WAYS = {
     "defaults": {},
@@ -118,10 +120,17 @@ class Story:
             self._note_meetings(parties)
             if self._streams:
                 self.meetings += [Meeting(*one) for one in await self._streams.check()]
-            await sleep(rng.choice((rng.uniform(0, 20), rng.uniform(20, 90), rng.uniform(90, 330))))
+            await self._pause(rng.choice((rng.uniform(0, 20), rng.uniform(20, 90), rng.uniform(90, 330))))
         if self._streams:
             self.meetings += [Meeting(*one) for one in await self._streams.finish()]
         return self
+
+    async def _pause(self, seconds):
+        if seconds < SETTLED_S + REST_S:
+            await sleep(seconds)
+        else:
+            await sleep(seconds - REST_S)
+            await expect_rest(self.town.laptops, REST_S)
 
     async def _found_rooms(self):
         """Each founder makes the invitations and quits, so that guests may come first."""
