@@ -9,6 +9,7 @@ from kukuri_sidecar.terminal.rooms import _delete_enrolled
 from kukuri_sidecar.wire.ids import TopicId
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
+from sim.town.servers import RELAY_URL
 from sim.town.system import full_disk
 from sim.town.town import in_town
 
@@ -72,7 +73,10 @@ async def test_a_keeper_that_is_away_causes_no_note_but_another_identity_does(to
 @in_town
 async def test_removing_the_last_keeper_and_useless_lists_are_warned_of(town):
     served, ada = await begin(town)
-    assert "last keeper" in (await ada.call("account.remove", endpoint_id=served.endpoint_id))["note"]
+    await ada.call("config.set", patch={"relay": {"urls": [RELAY_URL]}})  # A device's removal would now warn.
+    removal = await ada.call("account.remove", endpoint_id=served.endpoint_id)
+    assert "last keeper" in removal["note"]
+    assert [one["code"] for one in removal["notes"]] == ["last_keeper"]
     for patch, fields in (
         ({"keeper_copies": 1}, []),
         ({"keepers": [served.address, served.endpoint_id], "keeper_copies": 2}, ["keeper_copies"]),

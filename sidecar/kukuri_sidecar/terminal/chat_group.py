@@ -248,7 +248,9 @@ class ChatGroup:
             done = self._call("group.confirm", endpoint_id=one["endpoint_id"])
         else:
             done = self._call("group.remove", endpoint_id=one["endpoint_id"], device_only=one["device_only"])
-        self._say(done["note"] or ("confirmed" if is_confirmed else "refused"), "")
+        self._say("confirmed" if is_confirmed else "refused", "")
+        if done["note"]:
+            self._say(done["note"], "")
 
     def _invite(self, role: str) -> None:
         made = self._call("topic.invite", role=role)

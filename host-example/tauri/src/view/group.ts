@@ -1,10 +1,11 @@
 /** Whether we are in a group, who else is, and what its admins can do about that. */
 import { html, nothing } from "lit-html";
 import { guard } from "lit-html/directives/guard.js";
-import type { RoomInvitation, RoomPerson, TopicInfo } from "tauri-plugin-kukuri-api";
+import type { Notes, RoomInvitation, RoomPerson, TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { reasonOf } from "../live.ts";
 import type { Shell } from "../shell.ts";
+import { warningOf } from "../warning.ts";
 import { type Group, isAdmin, titleOf } from "../world.ts";
 import { dot } from "./dot.ts";
 import { openInvitation } from "./invite.ts";
@@ -163,11 +164,10 @@ function removal(shell: Shell, id: string, key: string, what: "person" | "device
   return html`<button class="quiet remove" ?data-asked=${isAsked} @click=${remove}>${isAsked ? question : offer}</button>`;
 }
 
-async function attempt(shell: Shell, id: string, change: () => Promise<{ note: string | null } | void>) {
+async function attempt(shell: Shell, id: string, change: () => Promise<Notes | void>) {
   const isAlone = !shell.world.topics.some(({ topic_id, neighbors }) => topic_id === id && neighbors.length);
   try {
-    const note = (await change())?.note ?? "";
-    warning = note && isAlone ? shell.words.group.unheard : note;
+    warning = warningOf((await change())?.notes ?? [], shell.words.group, isAlone);
   } catch (error) {
     warning = reasonOf(error);
   }

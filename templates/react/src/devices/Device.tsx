@@ -3,7 +3,7 @@ import { Button, useAccount } from "kukuri-sidecar/react";
 
 import type { Connection } from "../model";
 import { shortId } from "../shared/names";
-import { messageOf } from "../shared/notes";
+import { messageOf, wordsOf } from "../shared/notes";
 import { Points } from "../shared/Points";
 import { useTell } from "../shared/tell";
 import { FinishMove, MoveHere } from "./Move";
@@ -46,8 +46,11 @@ export function Device({ node, info, device, onRemoved }: Props) {
 
   async function askRemove() {
     const preview = await account.previewRemove(id);
-    // These messages name their groups, which the app's words for the codes do not.
-    const points = [...pointsOf(preview, info), ...preview.notes.map(messageOf)];
+    // A message about groups names them, which the app's words for the codes do not.
+    const warnings = preview.notes.flatMap((note) =>
+      note.values.topic_ids ? [messageOf(note)] : wordsOf([note]),
+    );
+    const points = [...pointsOf(preview, info), ...warnings];
     return <Points text="Remove this device from all your groups, for good?" points={points} />;
   }
 

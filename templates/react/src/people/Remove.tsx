@@ -27,7 +27,10 @@ export function Remove({ room, id, whom, deviceOnly, hideMessages, ...attributes
   }
 
   async function remove() {
-    tellNotes(`Removing ${whom}:`, await room.remove(id, options));
+    const result = await room.remove(id, options);
+    // The question has said this already, and it would come after every removal.
+    const notes = result.notes.filter(({ code }) => code !== "address_stays_visible");
+    tellNotes(`Removing ${whom}:`, { ...result, notes });
   }
 
   return (

@@ -21,6 +21,7 @@ const WORDS: Record<string, string | ((values: Note["values"]) => string)> = {
 
   // Removing and moderating
   device_holds_key: "This device may hold a key with which a thief can add another.",
+  address_stays_visible: "They can still find the members' IP addresses. A VPN hides yours.",
   removal_unheard: UNHEARD,
   only_removed_online: UNHEARD,
   withdrawal_unheard: "Stay online: the others honour the invitation until they hear of this.",
