@@ -64,6 +64,28 @@ async def test_everybody_reaches_everybody_through_a_relay(relay: Relay) -> None
         assert await other.received(TOPIC) == b"from a sidecar"
 
 
+@pytest.mark.parametrize("relay", [our_relay, their_relay])
+@pytest.mark.parametrize("has_address", [False, True], ids=["id", "id@host:port"])
+async def test_a_rust_node_on_our_relay_is_reached_without_a_record(relay: Relay, has_address: bool) -> None:
+    """Upstream kukuri names its peers in these two forms. The address here takes datagrams and is silent."""
+    async with (
+        relay() as url,
+        rust_peer(relay=url, relay_only=True) as rust,
+        node(config={"relay": {"urls": [url]}}) as ours,
+        await anyio.create_udp_socket(local_host="127.0.0.1") as silent,
+    ):
+        await rust.join(TOPIC)
+        if (await ours.call("node.info"))["relay_url"] is None:
+            await ours.wait("node.changed", relay_url=url)
+        port = silent.extra(anyio.abc.SocketAttribute.local_port)
+        name = f"{rust.endpoint_id}@127.0.0.1:{port}" if has_address else rust.endpoint_id
+        assert (await ours.call("peer.connect", peer=name))["path"] == "relay"
+        await ours.join(TOPIC, name)
+        await ours.wait("topic.state", state="joined")
+        await ours.publish(TOPIC, b"by the id alone")
+        assert await rust.received(TOPIC) == b"by the id alone"
+
+
 async def test_a_rust_server_follows_us_to_a_direct_way() -> None:
     """We dial a Rust node through the relay; it announces its direct addresses."""
     async with (

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import heapq
 import itertools
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Container, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from math import inf
@@ -214,6 +214,9 @@ class SimEndpoint:
     def relay_address(self, endpoint_id: EndpointId, url: str) -> SocketAddr | None:
         return self.relays.get(url)
 
+    def has_relay_failed(self, url: str) -> bool:
+        return False
+
     def is_answered(self, endpoint_id: EndpointId) -> bool:
         return self._answering(endpoint_id, self._dialling.get(endpoint_id, ())) is not None
 
@@ -234,6 +237,7 @@ class SimEndpoint:
         *,
         timeout_s: float,
         is_routine: bool = False,
+        guesses: Container[SocketAddr] = (),
     ) -> SimConnection:
         self.dials.append((endpoint_id, anyio.current_time()))
         tried = self._dialling[endpoint_id] = list(addresses)

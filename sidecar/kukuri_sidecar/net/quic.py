@@ -7,7 +7,7 @@ loop iteration or, under load, with the next batch (proto/quic/send_batcher.py).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from math import inf
 from typing import TYPE_CHECKING
@@ -313,11 +313,13 @@ class QuicEndpoint:
         *,
         timeout_s: float,
         is_routine: bool = False,
+        guesses: Container[SocketAddr] = (),
     ) -> Connection:
         """Dial all ``addresses`` at once, and use the first that authenticates as ``endpoint_id``.
 
         If ``endpoint_id`` is None, any endpoint is accepted. ``user_for`` is called to create the
         connection's handler as soon as the handshake completes. Cancelling this call closes the connection.
+        A failure at ``guesses`` says nothing about the network, so it is not counted or reported.
 
         Raises UdpBlocked if a local firewall forbids sending. Other failures raise NoAddresses, DialTimeout,
         HandshakeFailed, IdentityMismatch, Refused, Offline or LimitReached.
@@ -336,12 +338,14 @@ class QuicEndpoint:
         if is_routine:
             core.expect_rtt(ROUTINE_RTT_S)
         dial = self._dials[core] = _Dial(user_for)
-        self.dials.attempts += 1
+        is_guess = all(address in guesses for address in usable)
+        counters = DialCounters() if is_guess else self.dials
+        counters.attempts += 1
         self._pump(now)
         try:
             await dial.done.wait()
         except BaseException:
-            self.dials.failed(Cancelled.kind)
+            counters.failed(Cancelled.kind)
             self._dials.pop(core, None)
             core.close(0, "dial cancelled")
             self._pump(anyio.current_time())
@@ -353,9 +357,10 @@ class QuicEndpoint:
             if isinstance(error, Offline) and self.udp_counters.send_denied > denied:
                 error = UdpBlocked("a firewall on this machine lets no UDP out")
             if isinstance(error, DialTimeout) and not core.is_answered:
-                self.on_silent_dial([SocketAddr(*one) for one in core.tried])
-            self.dials.failed(error.kind)
+                self.on_silent_dial([SocketAddr(*one) for one in core.tried if one not in guesses])
+            counters.failed(error.kind)
             raise error
+        self.dials.attempts += is_guess
         self.dials.successes.add(dial.connection.established_at - now)
         return dial.connection
 
@@ -385,6 +390,11 @@ class QuicEndpoint:
         """Return the relay's URL if ``address`` is the virtual address of a relayed peer, else None."""
         relays = self._carriers.relays
         return relays.url_of(address) if relays else None
+
+    def has_relay_failed(self, url: str) -> bool:
+        """Return whether our last connection to the relay has failed."""
+        relays = self._carriers.relays
+        return bool(relays and relays.failure(url))
 
     def is_answered(self, endpoint_id: EndpointId) -> bool:
         """Return whether a pending dial to ``endpoint_id`` has received any response yet."""

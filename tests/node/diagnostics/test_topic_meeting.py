@@ -8,6 +8,7 @@ import pytest
 from kukuri_sidecar.node.diagnostics import topic_meeting
 from kukuri_sidecar.node.diagnostics.probes import SETTLE_S
 from kukuri_sidecar.node.diagnostics.topic_meeting import Search, meeting_findings
+from kukuri_sidecar.node.states import RelayFacts
 from sim.nodes import TOPIC, simulated_world
 
 pytestmark = pytest.mark.anyio
@@ -31,6 +32,7 @@ async def test_only_a_sign_of_a_member_comes_before_alone(rng, monkeypatch, way,
     monkeypatch.setattr(topic_meeting, "_is_address_shared", lambda *_: False)
     async with simulated_world(rng) as world:
         node = await world.node()
+        node.home = SimpleNamespace(facts=RelayFacts)
         await node.join()
         await anyio.sleep(SETTLE_S + 1)
         findings = meeting_findings(node, node.topics.require(TOPIC), checks, dials)

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import anyio
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import IdentityMismatch, LimitReached, PeerBlocked, Refused
 from kukuri_sidecar.events import DiagnosticsResultEvent
@@ -39,6 +40,10 @@ _DIAL_CODES = {
     LimitReached.kind: "max_peers_reached",
     None: "peer_not_in_room",
 }
+_RELAY_WORKS = (
+    "Ask a member to open the app. If it is open, ask for a new ticket or invitation: this device's relay "
+    "works, but the member may use another one, or none."
+)
 
 
 class Search(Struct, frozen=True):
@@ -130,7 +135,7 @@ def meeting_findings(
     if is_router_likely:
         yield finding("shared_address")
     if is_sought and not answered:
-        yield finding("members_unreachable", sought)
+        yield _unreachable(node, finding("members_unreachable", sought))
     if outsiders and not is_findable:
         yield outside_room(outsiders)
     if topic.access.is_admitted and topic.access.has_persons:
@@ -142,8 +147,13 @@ def meeting_findings(
     if is_shared and not is_router_likely:
         yield finding("shared_address")
     if not (is_sought or is_shared) and any(one.found for one in searches):
-        yield SILENT_ADDRESS
+        yield _unreachable(node, SILENT_ADDRESS)
     yield from (of_advice(one.advice_id) for one in checks if one.advice_id and one.id not in leading)
+
+
+def _unreachable(node: NodeView, found: Finding) -> Finding:
+    """Leave the advice to check `relay.urls` to a node that has no working relay."""
+    return replace(found, remedy=_RELAY_WORKS) if node.home.facts().home else found
 
 
 def _outsiders(node: NodeView, topic: Topic, answered: Mapping[EndpointId, str]) -> list[EndpointId]:

@@ -38,6 +38,7 @@ class _Entry(Struct):
     proven: HostPort | None = None  # The peer's last authenticated connection used this address.
     proven_ms: int = 0  # Unix time at which the ``proven`` address was last confirmed.
     caller_seen_ms: int = 0
+    is_named: bool = False
 
     @property
     def is_from_host(self) -> bool:
@@ -110,6 +111,17 @@ class AddressBook:
         entry.proven = HostPort(*address)
         entry.proven_ms = at_ms
         self._sort(endpoint_id, entry)
+
+    def note_named(self, endpoint_id: EndpointId) -> None:
+        """Record that a call has named the peer. ``HOST_ORIGINS`` also cover saved and invited members."""
+        entry = self._touch(endpoint_id)
+        entry.is_named = True
+        self._sort(endpoint_id, entry)
+
+    def is_named(self, endpoint_id: EndpointId) -> bool:
+        """Return whether a call has named the peer since the start."""
+        entry = self._entries.get(endpoint_id)
+        return entry is not None and entry.is_named
 
     def note_caller(self, endpoint_id: EndpointId, seen_ms: int) -> None:
         """Record when a known peer whose version calls on its return was last here; 0 for other versions."""

@@ -1,6 +1,7 @@
 """Makes one attempt to connect to a peer by dialling all its addresses in parallel.
 
 DNS resolution and address lookups run alongside the dial. Each new address is dialled as soon as it is found.
+A guessed relay comes last, and its silence is never the dial's error.
 """
 
 from __future__ import annotations
@@ -12,9 +13,21 @@ from contextlib import suppress
 import anyio
 from anyio.abc import TaskGroup
 
-from kukuri_sidecar.errors import DialTimeout, DnsFailure, LimitReached, NoAddresses, SidecarError
+from kukuri_sidecar.errors import (
+    DialTimeout,
+    DnsFailure,
+    HandshakeFailed,
+    IdentityMismatch,
+    LimitReached,
+    NoAddresses,
+    Offline,
+    Refused,
+    RelayUnavailable,
+    SidecarError,
+)
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.hosts import resolve_host
+from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.net.quic import Connection, ConnectionUser, QuicEndpoint
 from kukuri_sidecar.node.peers.dial_rate_limit import HANDSHAKES_PER_MINUTE, DialRateLimit
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
@@ -31,9 +44,13 @@ RELAY_PATIENCE_S = 0.25
 # An address that is found just before a dial times out has little time to answer. If it had less than
 # FAIR_CHANCE_S, we dial it again.
 FAIR_CHANCE_S = 2.0
+# Ours: the other ways get up to this long before a guessed relay is tried, which then has as long to answer.
+GUESS_S, GUESS_ROUND_TRIPS = 1.0, 4
 
 Search = Callable[[], Awaitable[dict[str, str]]]
 """Looks up the peer in all discovery sources. Returns {source name: error kind} for the failed sources."""
+Guess = Callable[[], Awaitable[str | None]]
+"""Returns the URL of a relay at which the peer may be, or None if none is worth a try at present."""
 
 
 class Dial:
@@ -77,6 +94,10 @@ class Dial:
         self._joined: dict[SocketAddr, float] = {}
         self._idle = anyio.Event()  # This event is set once every address known so far has been tried.
         self._news = Bell()
+        self._failure: SidecarError | None = None
+        self._guessing: anyio.CancelScope | None = None  # Set once the dial has been given a guess.
+        self._is_guess_pending = False
+        self._guessed: set[SocketAddr] = set()
 
     async def run(
         self,
@@ -86,6 +107,7 @@ class Dial:
         search: Search | None,
         *,
         relay_urls: Iterable[str] = (),
+        guess: Guess | None = None,
         timeout_s: float,
         is_here: Callable[[], bool],
     ) -> Connection | None:
@@ -107,6 +129,7 @@ class Dial:
             if search:
                 self._sources += 1
                 self._tasks.start_soon(self._search, search)
+            self.add_guess(guess)
             try:
                 connection = await self._connect(alpn, user_for, timeout_s, is_here)
             except SidecarError as exc:
@@ -137,7 +160,22 @@ class Dial:
         """Add relays to this dial. Does nothing unless the dial is running."""
         for url in urls if self._tasks and self.by_relay else ():
             if address := self._endpoint.relay_address(self._endpoint_id, url):
+                if address in self._guessed:  # It is no guess any more, and gets its whole time.
+                    self._guessed.remove(address)
+                    self._known.pop(address, None)
                 self._offer_in_turn(address, is_wanted=self._prefers_relays)
+
+    def add_guess(self, guess: Guess | None) -> None:
+        """Add a guess, unless the dial has one or keeps to certain paths. The dial must be running."""
+        if guess and self._tasks and self.by_relay and not (self.only_relay or self._guessing):
+            self._guessing, self._is_guess_pending = anyio.CancelScope(), True
+            self._tasks.start_soon(self._try_guess, guess, self._guessing)
+
+    def error_without_guess(self) -> SidecarError | None:
+        """Return the error with which the dial would have ended by now, if only a guess keeps it running."""
+        if self._guessing and self._is_spent() and not self._endpoint.is_answered(self._endpoint_id):
+            return self._failure or self._nowhere()
+        return None
 
     def _offer_in_turn(self, address: SocketAddr, *, is_wanted: bool) -> None:
         """Dial the address, giving the preferred path type (direct or relay) a head start.
@@ -172,6 +210,25 @@ class Dial:
         self._errors |= await search()
         self._end_source()
 
+    async def _try_guess(self, guess: Guess, scope: anyio.CancelScope) -> None:
+        with scope:
+            with anyio.move_on_after(GUESS_S):
+                await self._news.until(self._is_spent)
+            url = None if self._endpoint.is_answered(self._endpoint_id) else await guess()
+            if url is None and not self._is_spent():  # The peer's own relay may yet fail.
+                await self._news.until(self._is_spent)
+                url = await guess()
+            address = self._endpoint.relay_address(self._endpoint_id, url) if url else None
+            if address and address not in self._known:
+                self._guessed.add(address)
+                self._offer([address])
+        self._is_guess_pending = False
+        self._news.ring()
+
+    def _is_spent(self) -> bool:
+        """Return whether every way but the guess has been tried to its end."""
+        return not self._sources and self._guessed.issuperset((*self._waiting, *self._joined))
+
     def _end_source(self) -> None:
         self._sources -= 1
         self._news.ring()
@@ -194,40 +251,52 @@ class Dial:
         timeout_s: float,
         is_here: Callable[[], bool],
     ) -> Connection | None:
-        failure: SidecarError | None = None
         while not is_here():
             if self._waiting:
                 addresses, self._waiting = self._waiting, []
                 start = anyio.current_time()
                 self._joined = dict.fromkeys(addresses, start)
+                is_guess = self._guessed.issuperset(addresses)
+                guess_s = min(timeout_s, own_line().patience_s(GUESS_S, GUESS_ROUND_TRIPS))
                 try:
                     return await self._endpoint.dial(
                         self._endpoint_id,
                         addresses,
                         alpn,
                         user_for,
-                        timeout_s=timeout_s,
-                        is_routine=self.is_routine,
+                        timeout_s=guess_s if is_guess else timeout_s,
+                        is_routine=self.is_routine or is_guess,
+                        guesses=self._guessed,
                     )
-                except NoAddresses:
-                    failure = NoAddresses(
-                        "this node and the peer have no address family (IPv4 or IPv6) in common",
-                        source_errors={},
-                    )
-                except DialTimeout as exc:
-                    failure = exc
-                    late = max(start, anyio.current_time() - FAIR_CHANCE_S)
-                    self._waiting += [address for address, since in self._joined.items() if since > late]
                 except SidecarError as exc:
-                    failure = exc
+                    if is_guess and isinstance(exc, DialTimeout | NoAddresses | Offline | RelayUnavailable):
+                        self._waiting += [address for address in self._joined if address not in self._guessed]
+                    else:
+                        self._failed(exc, start)
                 finally:
                     self._joined = {}
-            elif self._sources:
+                    self._news.ring()
+            elif self._sources or self._is_guess_pending:
                 self._idle.set()
                 await self._news.next()
             else:
-                raise failure or self._nowhere()
+                raise self._failure or self._nowhere()
         return None
+
+    def _failed(self, error: SidecarError, start: float) -> None:
+        """Handle the failure of the QUIC dial that began at ``start``."""
+        self._failure = error
+        if isinstance(error, NoAddresses):
+            self._failure = NoAddresses(
+                "this node and the peer have no address family (IPv4 or IPv6) in common", source_errors={}
+            )
+        elif isinstance(error, DialTimeout):
+            for address, since in self._joined.items():
+                chance_s = GUESS_S if address in self._guessed else FAIR_CHANCE_S
+                if since > max(start, anyio.current_time() - chance_s):
+                    self._waiting.append(address)
+        elif self._guessing and isinstance(error, Refused | IdentityMismatch | HandshakeFailed):
+            self._guessing.cancel()  # Somebody has answered, and the host gets that answer at once.
 
     def _nowhere(self) -> SidecarError:
         if self._has_refused:

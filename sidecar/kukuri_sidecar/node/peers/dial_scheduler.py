@@ -25,6 +25,7 @@ from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.eviction import EvictionPolicy
 from kukuri_sidecar.node.peers.foreign_relays import ForeignRelays
+from kukuri_sidecar.node.peers.guesses import RelayGuesses
 from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord, PeerRecords, drop_forgotten
 from kukuri_sidecar.node.peers.searches import PeerSearches
 from kukuri_sidecar.node.service import NodeContext
@@ -85,6 +86,7 @@ class DialScheduler:
         searches: PeerSearches,
         absences: Absences,
         foreign_relays: ForeignRelays,
+        guesses: RelayGuesses,
         established: Callable[[Connection, str | None], ConnectionUser],
         announce: Callable[[EndpointId, PeerState, str | None], None],
         unreachable: Callable[[EndpointId, SidecarError], None],
@@ -102,6 +104,7 @@ class DialScheduler:
         self._searches = searches
         self._absences = absences
         self._foreign_relays = foreign_relays
+        self._guesses = guesses
         absences.on_answer.connect(self._meet_soon)
         self._established = established
         self._announce = announce
@@ -284,7 +287,7 @@ class DialScheduler:
         return not is_dialled and self._eviction.has_place(endpoint_id, self._eviction.taken)
 
     async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
-        """Connect to the peer at its known addresses. Does nothing if the peer is already connected.
+        """Connect to the peer at its known addresses or a guessed relay, unless it is connected.
 
         A dial that is already running gets 1 s to succeed first. Raises NoAddresses if no address is known,
         DnsFailure if no host name resolves, or any error of ``QuicEndpoint.dial``.
@@ -302,19 +305,20 @@ class DialScheduler:
             raise DnsFailure(
                 "none of this peer's host names can be resolved", server=None, reason="unresolved"
             )
-        if self._context.config.relay.mode == "only":
-            relayed = (
-                self._endpoint.relay_address(endpoint_id, url) for url in self._book.relays(endpoint_id)
-            )
-            addresses = dict.fromkeys(filter(None, relayed))
+        config = self._context.config
+        if config.offline:
+            raise Offline(SWITCHED_OFF)
         if not self._is_connected(endpoint_id):
             self._eviction.require_place(endpoint_id, for_host=True)
-            await self._endpoint.dial(
-                endpoint_id,
-                list(addresses),
+            await Dial(endpoint_id, self._endpoint, self._rate_limit).run(
                 self._alpn,
                 lambda connection: self._established(connection, None),
+                [(HostPort(*address), True) for address in addresses],
+                None,
+                relay_urls=self._book.relays(endpoint_id) if config.relay.mode == "only" else (),
+                guess=self._guesses.of(endpoint_id),
                 timeout_s=timeout_s,
+                is_here=partial(self._is_connected, endpoint_id),
             )
 
     def explained(self, error: SidecarError, endpoint_id: EndpointId) -> SidecarError:
@@ -399,7 +403,8 @@ class DialScheduler:
             relays = self._book.relays(endpoint_id) if self._context.config.relay.mode != "disabled" else ()
             if dial.only_relay:
                 relays = (dial.only_relay,)
-            if not (hosts or relays or can_search):
+            guess = self._guesses.of(endpoint_id)
+            if not (hosts or relays or can_search or guess):
                 raise NoAddresses("no usable address or relay is known for this peer", source_errors={})
             self._eviction.require_place(endpoint_id, for_host=dial.is_urgent)
             if not peer.connections:  # A peer that is already connected must not be reported as "connecting".
@@ -413,6 +418,7 @@ class DialScheduler:
                 [(host, self._book.is_vouched_for(endpoint_id, host)) for host in hosts],
                 partial(self._searches.run, endpoint_id) if can_search else None,
                 relay_urls=relays,
+                guess=guess,
                 timeout_s=timeout_s,
                 is_here=is_here,
             )

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from copy import copy
 from functools import partial
 from math import inf
 
 import anyio
 from anyio.abc import TaskStatus
+from anyio.lowlevel import checkpoint
 
 from kukuri_sidecar.errors import (
     Cancelled,
@@ -33,6 +34,7 @@ from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.dial_scheduler import DialScheduler
 from kukuri_sidecar.node.peers.eviction import EvictionPolicy
 from kukuri_sidecar.node.peers.foreign_relays import ForeignRelays, avoids_foreign_relays
+from kukuri_sidecar.node.peers.guesses import RelayGuesses
 from kukuri_sidecar.node.peers.hellos import Hellos
 from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.info import ConnectedPeer, PeerStatus, describe, rtt_ms
@@ -82,6 +84,7 @@ class PeerPool(Service):
         book: AddressBook,
         providers: ProviderRegistry,
         home_relay: Callable[[], str | None] = lambda: None,
+        home_chosen: Callable[[], Awaitable[None]] = checkpoint,
     ) -> None:
         config, rng = context.config, context.rng
         self.own_id = context.secret.endpoint_id
@@ -130,6 +133,14 @@ class PeerPool(Service):
         self.narrow_paths = NarrowPaths(transport.endpoint, self.absences.nudges.send)
         self._recovery = StallRecovery(transport, book, self._searches)
         self.waiters = Waiters(self.absences, lambda peer: bool(self._eviction.known_in(peer)))
+        self._guesses = RelayGuesses(
+            context=context,
+            endpoint=transport.endpoint,
+            records=self._peers,
+            book=book,
+            home_relay=home_relay,
+            home_chosen=home_chosen,
+        )
         self._dials = DialScheduler(
             own_id=self.own_id,
             alpn=GOSSIP_ALPN,
@@ -142,6 +153,7 @@ class PeerPool(Service):
             searches=self._searches,
             absences=self.absences,
             foreign_relays=self.foreign_relays,
+            guesses=self._guesses,
             established=self._established,
             announce=self._announce,
             unreachable=self._unreachable,
@@ -155,6 +167,7 @@ class PeerPool(Service):
             searches=self._searches,
             absences=self.absences,
             eviction=self._eviction,
+            guesses=self._guesses,
         )
         self.leases = Leases(
             records=self._peers,
@@ -437,6 +450,14 @@ class PeerPool(Service):
             self._doubt(peer, hint.hosts)
         return bool(fresh or fresh_relays)
 
+    def note_named(self, *hints: PeerHint) -> None:
+        """Record that a call of the host has named these peers, so that their dials may try our own relay."""
+        for endpoint_id in (hint.endpoint_id for hint in hints if hint.endpoint_id != self.own_id):
+            self.book.note_named(endpoint_id)
+            if peer := self._peers.get(endpoint_id):
+                for dial in filter(None, (peer.dial, *peer.side_dials.values())):
+                    dial.add_guess(self._guesses.of(endpoint_id))
+
     def may_reach_relay(self, url: str, ip: str) -> bool:
         """Return whether to connect to a relay at the IP address that its name has resolved to."""
         return may_reach_relay(url, ip, self.book, self._punches.own_addresses(), self._config.relay.urls)
@@ -507,6 +528,7 @@ class PeerPool(Service):
         endpoint_id = hint.endpoint_id
         self._require_dialable(endpoint_id)
         self.learn(hint, "ticket")
+        self.note_named(hint)
         peer = record_of(self._peers, endpoint_id)
         self._choose(peer)
         self.leases.hold(endpoint_id, HOST)
@@ -539,6 +561,9 @@ class PeerPool(Service):
             return peer.connections[-1]
         if not isinstance(timeout_s, Fixed) and self._endpoint.is_answered(endpoint_id):
             return await self.dial(endpoint_id, Fixed(LONGEST_DIAL_S))
+        waiting = self._peers.get(endpoint_id)
+        if waiting and waiting.dial and (error := waiting.dial.error_without_guess()):
+            raise self._dials.explained(copy(error), endpoint_id)
         tried = [*map(str, self.book.hosts(endpoint_id)), *self.foreign_relays.usable(endpoint_id)]
         raise self._dials.explained(DialTimeout("no address answered in time", tried=tried), endpoint_id)
 

@@ -16,6 +16,7 @@ from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.eviction import EvictionPolicy
+from kukuri_sidecar.node.peers.guesses import RelayGuesses
 from kukuri_sidecar.node.peers.protocols import AlpnHandler
 from kukuri_sidecar.node.peers.records import PeerRecords, record_of
 from kukuri_sidecar.node.peers.searches import PeerSearches
@@ -39,6 +40,7 @@ class SideDials:
         searches: PeerSearches,
         absences: Absences,
         eviction: EvictionPolicy,
+        guesses: RelayGuesses,
     ) -> None:
         self._context = context
         self._endpoint = endpoint
@@ -48,6 +50,7 @@ class SideDials:
         self._searches = searches
         self._absences = absences
         self._eviction = eviction
+        self._guesses = guesses
         self._own: set[Connection] = set()  # Those that are not for sharing.
         self._doubted: dict[Connection, float] = {}  # When each was asked for a sign of life.
 
@@ -109,6 +112,7 @@ class SideDials:
                 places if mode != "only" else (),
                 partial(self._searches.run, endpoint_id) if can_search else None,
                 relay_urls=relays if mode != "disabled" else (),
+                guess=self._guesses.of(endpoint_id),
                 timeout_s=self._context.config.connect.timeout_ms / 1000,
                 is_here=lambda: False,
             )
