@@ -86,7 +86,7 @@ class Absences:
         if _is_for_lack_of_room(error):
             peer.backoff.refused(now, config, rng)
         else:
-            will_call, away_s = self._will_call(endpoint_id, peer), self._away_s(endpoint_id, peer)
+            will_call, away_s = self.will_call(endpoint_id, peer), self._away_s(endpoint_id, peer)
             peer.backoff.unanswered(now, config, rng, will_call=will_call or away_s > 0, away_s=away_s)
         peer.backoff.note_tried((*self._book.hosts(endpoint_id), *self._book.relays(endpoint_id)))
 
@@ -133,7 +133,7 @@ class Absences:
         # Up to 0.3.0, a sidecar may wake believing that it is still connected, and then never calls.
         relay_for_s = ASLEEP_FOR_S - (now - peer.vanished_at)
         urls = self._book.relays(endpoint_id)
-        if not (may_call and self._will_call(endpoint_id, peer)):
+        if not (may_call and self.will_call(endpoint_id, peer)):
             relay_for_s = max(relay_for_s, named_for_s)
             # The users of one app often have the same relay, so ours is the best guess.
             urls = urls or tuple(filter(None, [self._home_relay()]))
@@ -229,7 +229,7 @@ class Absences:
             return 0.0
         return max(0, self._context.wall_ms() - seen_ms) / 1000
 
-    def _will_call(self, endpoint_id: EndpointId, peer: PeerRecord) -> bool:
+    def will_call(self, endpoint_id: EndpointId, peer: PeerRecord) -> bool:
         """A peer that only the host has named may never hear of us, and a Rust node forgets us."""
         if not any(origin in HOST_ORIGINS for origin in self._book.origins(endpoint_id)):
             return True

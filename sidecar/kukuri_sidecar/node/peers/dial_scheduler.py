@@ -403,14 +403,16 @@ class DialScheduler:
             relays = self._book.relays(endpoint_id) if self._context.config.relay.mode != "disabled" else ()
             if dial.only_relay:
                 relays = (dial.only_relay,)
-            guess = self._guesses.of(endpoint_id)
+            is_routine = peer.backoff.is_routine and not dial.is_urgent
+            is_awaited = is_routine and self._absences.will_call(endpoint_id, peer)
+            guess = None if is_awaited else self._guesses.of(endpoint_id)
             if not (hosts or relays or can_search or guess):
                 raise NoAddresses("no usable address or relay is known for this peer", source_errors={})
             self._eviction.require_place(endpoint_id, for_host=dial.is_urgent)
             if not peer.connections:  # A peer that is already connected must not be reported as "connecting".
                 self._announce(endpoint_id, PeerState.CONNECTING, None)
             timeout_s = self._context.config.connect.timeout_ms / 1000
-            if peer.backoff.is_routine and not dial.is_urgent:
+            if is_routine:
                 timeout_s, dial.is_routine = min(timeout_s, ROUTINE_TIMEOUT_S), True
             return await dial.run(
                 self._alpn,
