@@ -93,7 +93,9 @@ class Node:
         self.dht = dht = add(DhtService(context, transport, state.dht)).dht
         self.home = add(HomeRelay(context, transport))
         self.providers = providers = add(ProviderRegistry())
-        self.peers = peers = add(PeerPool(context, transport, state.book, providers, lambda: self.home.url))
+        self.peers = peers = add(
+            PeerPool(context, transport, state.book, providers, lambda: self.home.url, self.home.chosen)
+        )
         self.local = local = add(LocalEndpoint(context, endpoint, dht, self.home))
         transport.relays.may_call = peers.foreign_relays.may_call
         transport.relays.may_reach = peers.may_reach_relay

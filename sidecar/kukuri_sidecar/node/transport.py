@@ -141,7 +141,7 @@ class Transport(Service):
     def observable(self) -> Sequence[str]:
         """Describe what each current or candidate relay can learn about us, for the privacy report."""
         urls = distinct_relays([*home_relays(self._config), *self.relays.urls])
-        return [f"{url} sees our IP address and whom we reach through it" for url in urls]
+        return [f"{url} sees our IP address and whom we reach through it, or try to" for url in urls]
 
     def _accept(self, connection: Connection) -> ConnectionUser | None:
         return self.accept(connection) if self.accept else None

@@ -284,6 +284,7 @@ async def account_join(call: Call, params: AccountJoinParams) -> AccountResult:
     Ask the user first: the account's owner gets the keys of all groups that this device joins afterwards.
     """
     bootstrap = tuple(read_peer(text, at) for at, text in enumerate(params.bootstrap))
+    call.server.node.peers.note_named(*bootstrap)
     await call.server.node.accounts.join(
         params.secret, bootstrap, private_messages=params.private_messages, name=params.name or ""
     )

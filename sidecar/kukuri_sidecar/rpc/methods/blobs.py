@@ -421,6 +421,8 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
         extension=params.extension,
         lock=lock,
     )
+    # In a topic any member may have written the ticket.
+    call.server.node.peers.note_named(*peers, *([ticket_peer] if ticket_peer and not params.topic_id else []))
     got = await call.server.node.room_files.get(wanted)
     is_inline = wanted.target is None and got.size <= MAX_INLINE_BYTES
     with typed_errors("read"):

@@ -72,7 +72,8 @@ async def peer_send(call: Call, params: PeerSendParams) -> PeerSendResult:
     peer, timeout_s = read_endpoint_id(params.endpoint_id), params.timeout_ms / MS_PER_S
     node = call.server.node
     if node.peers.connection(peer) is None or params.endpoint_id != peer.hex():  # It may be a whole ticket.
-        node.peers.learn(read_peer(params.endpoint_id), "ticket")
+        node.peers.learn(hint := read_peer(params.endpoint_id), "ticket")
+        node.peers.note_named(hint)
     message = node.direct.messenger.send(peer, params.payload_b64, timeout_s, params.message_id, params.after)
     try:
         await message.done.wait()

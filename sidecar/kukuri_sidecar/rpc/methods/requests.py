@@ -215,7 +215,8 @@ async def _call(
     node, peer = call.server.node, read_endpoint_id(params.endpoint_id)
     desk = node.requests.desk(read_topic_id(params.topic_id, "topic_id"))
     if params.endpoint_id != peer.hex():  # It may be a whole ticket.
-        node.peers.learn(read_peer(params.endpoint_id), "ticket")
+        node.peers.learn(hint := read_peer(params.endpoint_id), "ticket")
+        node.peers.note_named(hint)
     calls = node.requests.exchange.calls
     made = calls.start(desk, peer, name, params.payload_b64, params.timeout_ms / MS_PER_S, label)
     try:

@@ -223,6 +223,7 @@ def stream_forward(call: Call, params: StreamForwardParams) -> StreamForwardResu
     )
     node.streams.exchange.open(forward)
     node.peers.learn(hint, "ticket")
+    node.peers.note_named(hint)
     return StreamForwardResult(forward.number, *_port_and_path(forward.place))
 
 
