@@ -38,6 +38,7 @@ class SimTransport:
     def __init__(self, net, own_id):
         self.endpoint = net.endpoint(own_id, lambda connection: self.accept(connection))
         self.connection_moved, self.note_received = Signal(), Signal()
+        self.relay_changed = Signal()
         self.endpoint.noted = self.note_received
         self.nudged = self.endpoint.nudged = Signal()
 

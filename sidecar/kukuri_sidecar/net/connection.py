@@ -139,8 +139,13 @@ class Connection:
 
     @property
     def is_stalled(self) -> bool:
-        """Whether it is a lasting connection whose probes go unanswered."""
+        """Whether it waits for the answer to a probe. Only a lasting connection, or a cut one, probes."""
         return self._core.is_stalled
+
+    @property
+    def is_lasting(self) -> bool:
+        """Whether it waits out an outage, up to QUIC's idle timeout."""
+        return self._core.is_lasting
 
     @property
     def is_overdue(self) -> bool:
@@ -224,6 +229,11 @@ class Connection:
     def hasten_ack(self) -> None:
         """Make the peer acknowledge our next data immediately instead of delaying its ACK."""
         self._core.hasten_ack()
+
+    def stall(self) -> None:
+        """Probe until the peer answers, as the path is known to have lost our packets."""
+        self._core.stall(anyio.current_time())
+        self._endpoint.wake()
 
     def consume(self, stream_id: int, count: int) -> None:
         """Return ``count`` bytes of flow control credit to the peer."""

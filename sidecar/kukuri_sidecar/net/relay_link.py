@@ -97,7 +97,7 @@ class RelayLink:
         return True
 
     def hurry(self) -> None:
-        """Skip the reconnect backoff, unless the last attempt began less than a second ago."""
+        """Skip the reconnect backoff, unless we have tried, or lost a good connection, in the last second."""
         if anyio.current_time() >= self._tried_at + LEAST_PAUSE_S:
             self.is_down = False
             self._hurry.ring()
@@ -122,9 +122,11 @@ class RelayLink:
                 _log.exception("relay %s failed", self.url)
                 reason = "an internal error; the log says more"
             self.error = RelayUnavailable(f"{self.url}: {reason}", url=self.url, reason=reason)
-            failures = 1 if core.has_answered else failures + 1
-            if failures == 1:
+            if core.has_answered or not failures:
                 _log.info("relay %s", self.error)
+            failures = core.failures_after(failures)
+            if core.has_answered:
+                self._tried_at = anyio.current_time()  # Keeps ``hurry`` from cutting the random pause short.
             self.is_served, self.is_down, self.local_ip = False, True, None
             self._waiting.clear()
             self._hurry.clear()

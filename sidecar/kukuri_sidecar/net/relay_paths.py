@@ -199,6 +199,11 @@ class RelayPaths:
         return [link.url for link in self._links.values()]
 
     @property
+    def served(self) -> frozenset[str]:
+        """The keys of the relays that forward our datagrams now."""
+        return frozenset(key for key, link in self._links.items() if link.is_served)
+
+    @property
     def is_used(self) -> bool:
         """Whether any peer has been assigned a virtual address for relaying."""
         return bool(self._paths)

@@ -11,6 +11,7 @@ from kukuri_sidecar.proto.relay.client import (
     PONG_S,
     RETRY_MAX_S,
     RETRY_MIN_S,
+    RETURN_SPREAD_S,
     Answered,
     DatagramsReceived,
     RelayClient,
@@ -92,7 +93,7 @@ def test_a_restarting_relay_says_when_to_come_back(
     served: RelayClient, asked_ms: int, least_s: float
 ) -> None:
     served.receive(RESTARTING + asked_ms.to_bytes(4, "big") + bytes(4), 2.0)
-    assert least_s <= served.pause_s(1) <= min(least_s, MAX_RESTART_S) + RETRY_MIN_S
+    assert least_s <= served.pause_s(1) <= min(least_s, MAX_RESTART_S) + RETURN_SPREAD_S
 
 
 def test_pauses_grow_to_their_bound(rng: Random) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
-from math import inf
+from math import inf, nextafter
 
 from aioquic.quic import events as library
 from aioquic.quic.packet import QuicErrorCode
@@ -63,6 +63,8 @@ PROOF_S = 1.5
 PROOF_RTTS = 10.0
 # Ours: a lasting connection pings sooner and repeats that, so that data flows within 10 s of a change.
 LASTING_KEEP_ALIVE, PROBE_S = 0.7, 1.0
+# Ours: a relay cuts all its users at once, so their first probes are spread over this time.
+PROBE_SPREAD_S = 0.5
 # Close reasons are truncated to this length, so that a peer gets the same text whatever the datagram size.
 MAX_REASON_BYTES = 200
 TIMED_OUT = "handshake timed out"
@@ -94,6 +96,7 @@ class ConnectionCore:
         "_local_close",
         "_paths",
         "_pinged_at",
+        "_probe_at",
         "_quic",
         "_rekey_at",
         "_shown_address",
@@ -145,6 +148,7 @@ class ConnectionCore:
         self._is_reset = False
         self._keep_alive_s = inf
         self._pinged_at = self._doubted_at = self._stalled_at = -inf
+        self._probe_at = inf  # When the next probe is due; it counts only while we are stalled.
         self._liveness_due = -inf  # Neither a keep-alive nor the dead-peer timeout is due before this time.
         self._rekey_at = table.limits.key_update_packets
 
@@ -239,11 +243,13 @@ class ConnectionCore:
         elif now >= self._dead_at:
             # The peer has not answered our pings, so close without waiting for QUIC's longer idle timeout.
             self._close(ConnectionLost(0, "silent", by_peer=False, kind=LossKind.IDLE))
-        elif quic.is_lasting and self._pinged_at > self.heard_at:
+        elif self.is_stalled or self._awaits_heartbeat:
             if now >= self.ping_at:
-                quic.invite_reset()
+                if quic.is_lasting:
+                    quic.invite_reset()
                 quic.send_trial()
                 self._pinged_at = self._stalled_at = now
+                self._probe_at = now + self._probe_pause_s
                 self._table.events.append(Stalled(self))
         elif ping_until >= self.ping_at or (
             quic.pure_acks > PING_AT_PURE_ACKS and not quic.is_waiting_for_ack
@@ -567,6 +573,15 @@ class ConnectionCore:
             self._liveness_due = -inf
             self._touch()
 
+    def stall(self, now: float) -> None:
+        """Probe soon, and again until the peer answers, as the path is known to have lost our packets."""
+        if self.phase is Phase.LIVE and not self.is_closed:
+            # A packet of this very instant has come before the cut.
+            self._stalled_at = nextafter(now, inf)
+            self._probe_at = now + MIN_TIMER_S + PROBE_SPREAD_S * self._table.rng.random()
+            self._liveness_due = -inf
+            self._touch()
+
     def try_paths(self, addresses: Iterable[Address], *, is_mutual: bool = False) -> None:
         """Ping alternative addresses of the peer, and migrate to the first address that answers.
 
@@ -713,9 +728,19 @@ class ConnectionCore:
     @property
     def ping_at(self) -> float:
         """When the next keep-alive is due."""
-        if self._quic.is_lasting and self._pinged_at > self.heard_at:
-            return self._pinged_at + patience_s(PROBE_S, self._quic.recent_rtt_s, 2)
+        if self.is_stalled:
+            return self._probe_at
+        if self._awaits_heartbeat:
+            return self._pinged_at + self._probe_pause_s
         return max(self._quic.last_received, self._pinged_at) + self._keep_alive_s
+
+    @property
+    def _awaits_heartbeat(self) -> bool:
+        return self._quic.is_lasting and self._pinged_at > self.heard_at
+
+    @property
+    def _probe_pause_s(self) -> float:
+        return patience_s(PROBE_S, self._quic.recent_rtt_s, 2)
 
     @property
     def is_lasting(self) -> bool:
@@ -724,7 +749,7 @@ class ConnectionCore:
 
     @property
     def is_stalled(self) -> bool:
-        """Whether the peer has been silent since a ``Stalled`` event."""
+        """Whether the peer has been silent since a ``Stalled`` event or a call of ``stall``."""
         return self._stalled_at > -inf and self._stalled_at > self.heard_at
 
     @property

@@ -21,6 +21,9 @@ PING_S = 15.0  # interval between keep-alive pings, as in iroh-relay
 PONG_S = 5.0  # how long to wait for a pong, as in iroh-relay
 QUICK_PONG_S = 2.0  # Ours: while a stream stands still, a needless new connection is the lesser harm.
 RETRY_MIN_S, RETRY_MAX_S = 0.01, 16.0  # range of the reconnect backoff, as in iroh-relay
+# Ours: a relay that stops drops all its users at once, so each comes back at a random moment of this time.
+RETURN_SPREAD_S = 0.5
+RETURN_FAILURES = 5  # That first pause takes the place of so many steps of the backoff.
 MAX_RESTART_S = 60.0  # cap on the reconnect delay that a restarting relay can request
 
 
@@ -61,6 +64,7 @@ class RelayClient:
     def __init__(self, secret: SecretKey, rng: Rng, now: float) -> None:
         self.is_served = False
         self.has_answered = False  # True after the first pong, which shows that the relay really works.
+        self._is_silent = False  # True once we have given up waiting for a pong.
         self.undecodable = 0
         # The relay's URL, which we sign when we authenticate in protocol version 3. None in version 2.
         self.signed_url: str | None = None
@@ -124,6 +128,7 @@ class RelayClient:
         if self._ping is None:
             return [self._new_ping(now)]
         if not self._is_alive:
+            self._is_silent = True
             raise RelayEnded("silent")
         # The ping waits behind our data, or a busy relay has dropped the pong.
         self._rtt_s = max(self._rtt_s, now - self._pinged_at)
@@ -137,10 +142,16 @@ class RelayClient:
             self._pong_s = QUICK_PONG_S
         self._due = now if self._ping is None else min(self._due, now + patience_s(self._pong_s, self._rtt_s))
 
+    def failures_after(self, earlier: int) -> int:
+        """Return the step of the backoff once this connection has ended, given the step before it."""
+        if not self.has_answered:
+            return earlier + 1
+        return 1 if self._is_silent else RETURN_FAILURES
+
     def pause_s(self, failures: int) -> float:
         """Return how long to wait before reconnecting, after ``failures`` failed connections in a row."""
-        if self._restart_s is not None and self.has_answered:
-            return self._restart_s + RETRY_MIN_S * self._rng.random()
+        if self.has_answered and (self._restart_s is not None or not self._is_silent):
+            return (self._restart_s or RETRY_MIN_S) + RETURN_SPREAD_S * self._rng.random()
         return max(self._restart_s or 0.0, retry_pause_s(failures, self._rng))
 
     def _prove(self, frame: wire.Frame, now: float) -> list[Effect]:

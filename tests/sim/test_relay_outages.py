@@ -1,0 +1,73 @@
+"""A chat outlives its relay."""
+
+from asyncio import sleep
+from math import inf
+
+import pytest
+
+from sim.town.relay_outages import SECOND_URL, THIRD_URL, Chat, crowd
+from sim.town.servers import RELAY_URL
+from sim.town.system import OURS
+from sim.town.town import in_town
+
+BOTH = [RELAY_URL, SECOND_URL]
+
+
+@pytest.mark.parametrize(("mode", "has_pkarr"), [("only", True), ("only", False), ("fallback", False)])
+@in_town
+async def test_friends_go_on_at_the_second_relay_when_the_first_dies(town, mode, has_pkarr):
+    chat = await Chat(town).gather([BOTH, BOTH], mode=mode, has_pkarr=has_pkarr)
+    chat.first.kill()
+    assert await chat.pause_s() < 6
+
+
+@pytest.mark.parametrize("down_s", [4, 6])
+@in_town
+async def test_friends_go_on_soon_after_their_relay_has_restarted(town, down_s):
+    chat = await Chat(town).gather([[RELAY_URL]] * 2)
+    await chat.restart(down_s)
+    assert await chat.pause_s() < 3
+
+
+@pytest.mark.parametrize("seed", [6])
+@in_town
+async def test_friends_find_each_other_by_pkarr_when_their_relay_hangs(town):
+    chat = await Chat(town).gather([BOTH, BOTH])
+    chat.first.state = "hanging"
+    assert await chat.pause_s() < 15
+
+
+@in_town
+async def test_a_friend_who_has_moved_to_another_relay_than_ours_is_looked_up(town):
+    chat = await Chat(town).gather([BOTH, [RELAY_URL, THIRD_URL]], mode="fallback")
+    chat.first.kill()
+    assert await chat.pause_s() < 10
+
+
+@in_town
+async def test_a_node_that_hides_its_address_follows_no_friend_to_a_foreign_relay(town):
+    chat = await Chat(town).gather([BOTH, [RELAY_URL, THIRD_URL]])
+    chat.first.kill()
+    assert await chat.pause_s(30) == inf
+    assert [chat.relays[url].callers for url in (SECOND_URL, THIRD_URL)] == [{one} for one in town.laptops]
+
+
+@in_town
+async def test_the_probes_end_once_the_relay_is_back(town):
+    chat = await Chat(town).gather([[RELAY_URL]] * 2)
+    chat.first.frames.clear()
+    await sleep(120)
+    before = len(chat.first.frames)
+    await chat.restart(4)
+    await sleep(60)
+    chat.first.frames.clear()
+    await sleep(120)
+    assert len(chat.first.frames) < 1.5 * before
+
+
+@pytest.mark.parametrize("seed", [0])
+@in_town
+async def test_the_users_of_a_relay_that_restarts_come_back_in_turn(town):
+    figures = await crowd(town, OURS, 0.0, users=10)
+    assert figures["most logins in 0.1 s"] < 8
+    assert (figures["calls"], figures["pkarr requests"]) == (10, 0)
