@@ -37,6 +37,7 @@ MAX_AGE_S = 3.0  # datagrams queued for longer than this are dropped as stale, a
 # A dial through a disconnected relay shortens the reconnect backoff, but never below this minimum. Otherwise
 # a burst of dials would flood the relay with connection attempts.
 LEAST_PAUSE_S = 1.0
+MISSED_S = 2.0  # A cut connection says each second that it still misses its relay.
 CONNECT_S = 10.0  # connect timeout, the same as in iroh-relay's client
 
 _log = logging.getLogger(__name__)
@@ -74,7 +75,7 @@ class RelayLink:
         self.is_down = False  # True after a connection failure; ``send`` then refuses datagrams
         self.local_ip: str | None = None  # Our end of the TCP connection, while there is one.
         self.proxy_url, self.token = proxy_url, token
-        self._tried_at = self.used_at
+        self._tried_at = self._missed_until = self.used_at
         self._secret = secret
         self._rng = rng
         self._allows = allows
@@ -98,9 +99,13 @@ class RelayLink:
 
     def hurry(self) -> None:
         """Skip the reconnect backoff, unless we have tried, or lost a good connection, in the last second."""
-        if anyio.current_time() >= self._tried_at + LEAST_PAUSE_S:
+        if anyio.current_time() >= max(self._tried_at + LEAST_PAUSE_S, self._missed_until):
             self.is_down = False
             self._hurry.ring()
+
+    def miss(self) -> None:
+        """Pause for about a second from now on. ``hurry`` rests meanwhile, as it would align all users."""
+        self._missed_until = anyio.current_time() + MISSED_S
 
     def check(self, *, is_quick: bool = False) -> None:
         """Ping the relay now, so that a connection which a network change has cut is replaced soon."""
@@ -131,7 +136,10 @@ class RelayLink:
             self._waiting.clear()
             self._hurry.clear()
             self._changed(self)
-            await self._hurry.wait(core.pause_s(failures))
+            pause_s = core.pause_s(failures)
+            if anyio.current_time() < self._missed_until:
+                pause_s = min(pause_s, LEAST_PAUSE_S * (0.75 + self._rng.random() / 2))
+            await self._hurry.wait(pause_s)
 
     async def _live(self, core: RelayClient) -> NoReturn:
         async with AsyncExitStack() as stack:

@@ -167,6 +167,11 @@ class RelayPaths:
             elif is_among(link.key, self.kept):
                 link.hurry()
 
+    def miss(self, url: str) -> None:
+        """Call the relay each second for a while if it is down, as a connection waits for it."""
+        if (link := self.link(url)) and not link.is_served:
+            link.miss()
+
     def address(self, url: str, peer: EndpointId) -> SocketAddr | None:
         """Return the virtual address of ``peer`` via the relay ``url``, connecting to the relay if needed.
 

@@ -41,8 +41,8 @@ class StallRecovery:
         others = [one for one in endpoint.connections_to(peer) if not one.is_stalled]
         urls = [one.relay_url for one in others if one.relay_url]
         direct = [one.address for one in others if one.address]
-        if own := connection.relay_url:
-            urls.append(own)  # Asking for its address shortens the pause before we call that relay again.
+        if connection.relay_url:
+            self._transport.relays.miss(connection.relay_url)
         if not connection.inbound:
             urls += book.relays(peer)
             if self._served.isdisjoint(map(relay_key, book.relays(peer))):
