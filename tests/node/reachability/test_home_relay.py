@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from random import Random
 from types import SimpleNamespace
 
 import anyio
@@ -10,7 +11,7 @@ import anyio.lowlevel
 import pytest
 
 from kukuri_sidecar.node.config.fields import Config, RelayConfig
-from kukuri_sidecar.node.reachability.home_relay import MEASURE_S, PATIENCE_S, HomeRelay
+from kukuri_sidecar.node.reachability.home_relay import MEASURE_S, PATIENCE_S, SPREAD_S, HomeRelay
 from kukuri_sidecar.node.service import Signal
 
 pytestmark = pytest.mark.anyio
@@ -43,7 +44,7 @@ class Home:
         self.moves: list[str | None] = []
         context = SimpleNamespace(config=among([]), check_addresses=lambda: self.moves.append(self.relay.url))
         self.told = []
-        context.network_changed = self.told.append
+        context.network_changed, context.rng = self.told.append, Random(0)
         self.relay = HomeRelay(context, SimpleNamespace(relays=self.relays, relay_changed=Signal()))
 
     async def answer(self, **latencies: float | None) -> None:
@@ -84,7 +85,7 @@ async def test_a_short_absence_changes_nothing_a_long_one_does(home: Home) -> No
     await anyio.sleep(PATIENCE_S)
     assert home.moves == ["near"]
     await home.answer(near=None)
-    await anyio.sleep(PATIENCE_S + MEASURE_S + 0.1)
+    await anyio.sleep(PATIENCE_S + SPREAD_S + MEASURE_S + 0.1)
     assert home.moves == ["near", None, "far"]
 
 

@@ -15,6 +15,7 @@ from kukuri_sidecar.node.config.public_servers import home_relays
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import RelayFacts
 from kukuri_sidecar.node.transport import Transport
+from kukuri_sidecar.proto.relay.client import SILENT
 
 # At startup, wait this long before connecting to iroh's default relays. Otherwise TLS setup would slow down
 # the first RPC responses.
@@ -23,6 +24,7 @@ MEASURE_S = 1.0  # After the first relay answers a ping, wait up to this long fo
 # Wait this long before giving up on the home relay, so that a relay restart does not change our published
 # address records.
 PATIENCE_S = 3.0
+SPREAD_S = 0.5  # Ours: a random part of this is added, so that its users do not all call the next at once.
 
 
 class HomeRelay(Service):
@@ -31,6 +33,7 @@ class HomeRelay(Service):
     def __init__(self, context: NodeContext, transport: Transport) -> None:
         self.url: str | None = None
         self._paths = transport.relays
+        self._rng = context.rng
         self._changed = context.check_addresses
         self._network_changed = context.network_changed
         self._urls = home_relays(context.config)
@@ -131,7 +134,12 @@ class HomeRelay(Service):
         """
         while not self._must_reselect:
             await self._until(lambda: not self._is_measured(home))
-            with own_line().move_on_after(PATIENCE_S, REQUEST_ROUND_TRIPS):
+            if self._must_reselect:
+                return
+            # Each user notices a silence with its own ping, so those are spread already.
+            is_silent = (error := self._paths.failure(home)) and error.details["reason"] == SILENT
+            spread_s = 0.0 if is_silent else SPREAD_S * self._rng.random()
+            with own_line().move_on_after(PATIENCE_S + spread_s, REQUEST_ROUND_TRIPS):
                 await self._until(lambda: self._is_measured(home))
             if not self._must_reselect and not self._is_measured(home):
                 self._move(None)

@@ -25,6 +25,7 @@ RETRY_MIN_S, RETRY_MAX_S = 0.01, 16.0  # range of the reconnect backoff, as in i
 RETURN_SPREAD_S = 0.5
 RETURN_FAILURES = 5  # That first pause takes the place of so many steps of the backoff.
 MAX_RESTART_S = 60.0  # cap on the reconnect delay that a restarting relay can request
+SILENT = "silent"  # the reason when a relay leaves our ping unanswered
 
 
 class RelayEnded(Exception):
@@ -129,7 +130,7 @@ class RelayClient:
             return [self._new_ping(now)]
         if not self._is_alive:
             self._is_silent = True
-            raise RelayEnded("silent")
+            raise RelayEnded(SILENT)
         # The ping waits behind our data, or a busy relay has dropped the pong.
         self._rtt_s = max(self._rtt_s, now - self._pinged_at)
         return [self._send_ping(self._ping, now)]
