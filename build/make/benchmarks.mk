@@ -39,6 +39,14 @@ bench-keeper: $(CAN_TEST) ## [ARGS="--users 100 --released"]: one keeper with 10
 bench-sendme: $(CAN_TEST) $(BINARY) $(SENDME) ## [ARGS="--only 1GB 1000 10000 --turns 1"]: send and receive beside sendme (root; 4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/sendme.py $(ARGS)
 
+bench-relay-outage: $(CAN_TEST) ## [ARGS="--only dies hangs-without-discovery --relays serve-relay"]: a chat's pause when its relay fails, beside the last release (3 minutes; needs cargo)
+	@build/need.sh cargo
+	@tests/peers/build_rust_peers.sh
+	PYTHONPATH=sidecar:tests $(PY) -m bench.relay_outage $(ARGS)
+
+relay-crowd: $(CAN_TEST) ## what 50 users ask of the servers when their relay fails, on a virtual clock, beside the last release
+	PYTHONPATH=sidecar:tests $(PY) -m sim.town.relay_outages
+
 bench-streams: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) $(DUMBPIPE) ## [ARGS=--source]: streams beside blob.get and dumbpipe, and 100 at once (root; under a minute)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/streams.py $(ARGS)
 
