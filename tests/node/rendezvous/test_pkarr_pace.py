@@ -9,7 +9,7 @@ import pytest
 from kukuri_sidecar.errors import RateLimited
 from kukuri_sidecar.net.http import HttpAnswer
 from kukuri_sidecar.node.discovery.pkarr import RelayClient
-from kukuri_sidecar.node.discovery.pkarr_pace import SLOW_FOR_S, TOGETHER_S, RelayPace
+from kukuri_sidecar.node.discovery.pkarr_pace import RUSH_S, SLOW_FOR_S, TOGETHER_S, RelayPace
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.tally import Tally
 from node.rendezvous.pkarr_world import World, pkarr_world, topic
@@ -89,3 +89,15 @@ async def test_a_newcomer_passes_its_older_rooms(rng, monkeypatch, look_ups, wit
         ada.join(99)
         await anyio.sleep(within_s)
         assert ada.neighbors[topic(99)] == [ben.own_id]
+
+
+def test_a_rush_slows_the_pace_for_a_while_and_undoes_no_refusal():
+    pace = RelayPace()
+    pace.expect_rush(0)
+    assert [pace.charge(0) for _ in range(2)] == [0.5, 1]
+    assert [pace.charge(RUSH_S - 1) for _ in range(3)] == [0, 0, 0.5]
+    assert [pace.charge(RUSH_S) for _ in range(30)] == [0] * 30
+    pace.refused(100)
+    pace.refused(110)
+    pace.expect_rush(110)
+    assert [pace.charge(110 + 2 * RUSH_S) for _ in range(3)] == [0, 0, 1]

@@ -12,6 +12,7 @@ from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.config.fields import PUBLIC_RELAYS, Config
 from kukuri_sidecar.node.config.public_servers import home_relays
+from kukuri_sidecar.node.discovery.pkarr_pace import pace_of
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import RelayFacts
 from kukuri_sidecar.node.transport import Transport
@@ -33,6 +34,7 @@ class HomeRelay(Service):
     def __init__(self, context: NodeContext, transport: Transport) -> None:
         self.url: str | None = None
         self._paths = transport.relays
+        self._context = context
         self._rng = context.rng
         self._changed = context.check_addresses
         self._network_changed = context.network_changed
@@ -98,6 +100,7 @@ class HomeRelay(Service):
         task_status.started()
         if self._urls == PUBLIC_RELAYS:
             await anyio.sleep(PUBLIC_DELAY_S)
+        lost = None
         while True:
             self._must_reselect = False
             if self.url not in self._urls:
@@ -109,6 +112,11 @@ class HomeRelay(Service):
                 self._paths.link(url)
             with own_line().move_on_after(PATIENCE_S, REQUEST_ROUND_TRIPS):
                 await self._until(self._is_any_measured)
+            if lost and self._is_any_measured() and not self._is_measured(lost):
+                # The relay has failed, not our line, so the peers who shared it will be looked up.
+                for url in self._context.config.pkarr.relays:
+                    pace_of(url).expect_rush(anyio.current_time())
+            lost = None
             if not (self._must_reselect or self._is_any_measured()):
                 self._move(None)  # No relay responded in time, so stop advertising the previous home relay.
                 await self._until(
@@ -126,6 +134,7 @@ class HomeRelay(Service):
                 self._has_failed = False
                 self._move(home)
                 await self._while_served(home)
+                lost = None if self.url else home
 
     async def _while_served(self, home: str) -> None:
         """Wait until the home relay has been down for ``PATIENCE_S`` or a new selection is requested.
