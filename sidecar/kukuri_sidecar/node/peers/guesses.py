@@ -1,12 +1,15 @@
 """Decides when a dial tries our own home relay, which the users of one app often share.
 
-The relay learns each id that we try, so we guess only for peers that a call or the configuration has named.
+The relay learns each id that we try, so we guess only for peers that a call or the configuration has named,
+and for those that our own relay has just cut off by failing.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import lru_cache, partial
+
+import anyio
 
 from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.net.quic import QuicEndpoint
@@ -20,6 +23,7 @@ from kukuri_sidecar.wire.relay_url import is_among
 from kukuri_sidecar.wire.ticket import parse_peer
 
 CHOOSING_S = 2.0  # Ours: just after the start, a guess waits this long for us to have a home relay.
+CUT_OFF_S = 120.0  # Ours: this covers the quick dials after both sides have left a relay that hangs.
 
 
 class RelayGuesses:
@@ -43,7 +47,7 @@ class RelayGuesses:
         self._home_chosen = home_chosen
 
     def of(self, endpoint_id: EndpointId) -> Guess | None:
-        """Return the guess for a peer that is named and not connected, if we use relays."""
+        """Return the guess for a peer that is named or cut off, and not connected, if we use relays."""
         config, peer = self._context.config, self._records.get(endpoint_id)
         if (peer and peer.connections) or not home_relays(config):
             return None
@@ -52,7 +56,16 @@ class RelayGuesses:
             or self._book.is_named(endpoint_id)
             or endpoint_id in _ids((*config.keepers, *config.former_keepers, *config.bootstrap_peers))
         )
-        return partial(self._guess, endpoint_id) if is_named else None
+        if is_named:
+            return partial(self._guess, endpoint_id)
+        url = peer.lost_relay if peer and anyio.current_time() < peer.vanished_at + CUT_OFF_S else None
+        if url and is_among(url, home_relays(config)):
+            return partial(self._guess_if_failed, endpoint_id, url)
+        return None
+
+    async def _guess_if_failed(self, endpoint_id: EndpointId, url: str) -> str | None:
+        """A connection can time out before we notice that its relay hangs, so this is judged late."""
+        return await self._guess(endpoint_id) if self._endpoint.has_relay_failed(url) else None
 
     async def _guess(self, endpoint_id: EndpointId) -> str | None:
         if self._has_no_relay(endpoint_id):

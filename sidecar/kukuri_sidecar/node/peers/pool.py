@@ -801,6 +801,7 @@ class PeerPool(Service):
         self.reputation.conduct.disconnected(connection.peer, anyio.current_time())
         peer.connected_ms = peer.path = None
         peer.vanished_at = anyio.current_time() if reason.kind is LossKind.IDLE else -inf
+        peer.lost_relay = connection.relay_url
         self._eviction.count_chosen(connection.peer)
         self._announce(connection.peer, PeerState.DISCONNECTED, reason.kind)
         drop_forgotten(self._peers, connection.peer, peer)

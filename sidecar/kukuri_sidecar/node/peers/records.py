@@ -39,6 +39,7 @@ class PeerRecord(Struct):
     side_address: HostPort | None = None  # Where the last of those has reached the peer.
     backoff: DialBackoff = field(default_factory=DialBackoff)
     vanished_at: float = -inf  # When its last connection timed out; -inf if that was closed.
+    lost_relay: str | None = None  # The relay that carried that connection at its end.
     is_iroh: bool | None = None  # Whether it is a Rust node; None until it has been connected.
     last_error: SidecarError | None = None
     connected_ms: int | None = None
