@@ -41,6 +41,10 @@ class MortalRelay(Relay):
             self.frames.append(self.loop.now)
             super().receive(connection, message)
 
+    def _perform(self, effects):
+        if self.state != "hanging":  # It would tell the others of a user who has left.
+            super()._perform(effects)
+
     @asynccontextmanager
     async def connect(self, url, process):
         program = process.laptop.program
