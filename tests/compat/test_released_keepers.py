@@ -9,6 +9,7 @@ from e2e.groups import bring, invite, say
 from e2e.kept_files import fetch, kept, share
 from kits.operator_kit import (
     FIXED_PORT,
+    account_at,
     app,
     enrolled,
     files_of,
@@ -17,10 +18,13 @@ from kits.operator_kit import (
     marks,
     meets,
     open_keeper,
+    recovers,
     rooms,
     rows,
+    send,
     stored,
 )
+from kukuri_sidecar.wire.enrolment import Request, Step
 from kukuri_sidecar.wire.ids import TopicId
 from peers import released
 from sim.town.keeper import serve
@@ -39,14 +43,14 @@ def install(laptop, program):
     laptop.program, laptop.options = program, {}
 
 
-async def serve_release(laptop, program, *lines):
+async def serve_release(laptop, program, *lines, warnings=0):
     """Start a release's keeper with `--enrol`, as ``serve`` starts ours."""
     install(laptop, program)
     laptop.options = {"defaults": program.module("terminal.keeper_options").DEFAULTS, "is_server": True}
     node, module = (await laptop.start()).sidecar.node, program.module("node.servers.keeper")
     with laptop._running():
         topics = [module.invited("line", one) for one in lines]
-        assert await module.Keeper(node, {}).start(topics, module.Terms(is_open=True)) == []
+        assert len(await module.Keeper(node, {}).start(topics, module.Terms(is_open=True))) == warnings
     return SimpleNamespace(
         laptop=laptop, endpoint_id=laptop.id, address=f"{laptop.id}@{node.local.addresses()[0]}"
     )
@@ -133,3 +137,23 @@ async def test_0_8_0_serves_a_marked_folder_and_what_it_changes_outranks_the_mar
     assert marks(served) == {news[0]: "enrolled", allowed: "enrolled", banned: "deleted", own: "own"}
     assert (set(rows(served, "kept")), banned in stored(served)) == ({news[0], allowed}, False)
     assert files_of(served, own) == files
+
+
+@in_town
+async def test_0_9_0_takes_no_harm_from_claims_and_its_mark_can_be_claimed(town):
+    program = released_program(released.ELEVENTH)
+    account = await account_at(town, served := await released_keeper(town, program))
+    await served.laptop.quit()
+    lose_table(served)
+    node = (await serve_release(served.laptop, program, warnings=1)).laptop.sidecar.node
+    before, faults = (files_of(served, account.home), marks(served)), []
+    node.peers.reputation.report = lambda *fault, **_: faults.append(fault)
+    new = await app(town, served)
+    await new.call("account.join", secret=account.secret)
+    await sleep(120)
+    assert not await send(new, served, Request(Step.CLAIM, bytes.fromhex(account.home), box=bytes(48)))
+    assert ((files_of(served, account.home), marks(served)), rows(served), faults) == (before, {}, [])
+    await enrolled(new, served)
+    await served.laptop.quit()
+    await serve_ours(served)
+    await recovers(new, account, 80)

@@ -129,7 +129,7 @@ SEEDS = {
         requests.encode_note(requests.MemberNote(kind, bytes(16), bytes(16), 4096, 1, name, b"hello"))
         for kind, name in ((requests.NoteKind.REQUEST, "quote"), (requests.NoteKind.ANSWER, ""))
     ],
-    "enrolment": [b"\0" + bytes(32), b"\1" + bytes(range(96)), b"\2" + bytes(40)],
+    "enrolment": [b"\0" + bytes(32), b"\1" + bytes(range(96)), b"\2" + bytes(40), b"\3" + bytes(80)],
     "direct": [
         direct.encode_direct(direct.DirectGreeting(1)),
         direct.encode_direct(direct.DirectWelcome(1, 2)),

@@ -98,6 +98,7 @@ def files_of(served, topic):
 def rooms(folder, **options):
     """Return what `rooms --json` prints, or its exit code."""
     given = {"invitations": None, "delete": None, "allow": None, "banned": False, "storage_key": None}
+    given["ban"] = None
     with redirect_stdout(StringIO()) as printed, pytest.MonkeyPatch.context() as patch:
         patch.setattr(command, "profile_path", str)  # The town's laptops have no identity.json.
         code = command.run(Namespace(data_dir=str(folder), json=True, **given | options))
@@ -132,3 +133,23 @@ def unwritable(*parts, while_=lambda: True):
         for owner, name in map(targets.get, parts):
             patch.setattr(owner, name, failing(getattr(owner, name)))
         yield
+
+
+async def account_at(town, served):
+    """Return an enrolled account with one group, whose only device is gone."""
+    ada = await app(town, served)
+    secret = (await ada.call("account.create"))["recovery"]
+    topic = await enrolled(ada, served)
+    await sleep(10)
+    (home,) = stored(served) - {topic}
+    access_key = keys_of(ada, home).secret[32:]
+    await ada.laptop.kill()
+    return Namespace(secret=secret, home=home, access_key=access_key, topic=topic)
+
+
+async def recovers(host, account, within_s):
+    async def has_list():
+        await sleep(1)
+        return account.topic in [one["topic_id"] for one in (await host.call("account.get"))["rooms"]]
+
+    await until(has_list, "list of groups", within_s)

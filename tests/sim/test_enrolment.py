@@ -221,7 +221,7 @@ async def test_no_request_changes_a_stored_room_and_an_offer_without_admission_e
     await served.give(lines[0])
     before = EnrolledTable(served.laptop._profile).read("kept")
     assert [await offer(eve, served, one) for one in (enrolled, listed, former)] == [False] * 3
-    for payload in (b"", b"\3" + bytes(32), bytes(32), b"\1" + bytes(95), b"\2" + bytes.fromhex(enrolled)):
+    for payload in (b"", b"\4" + bytes(32), bytes(32), b"\1" + bytes(95), b"\2" + bytes.fromhex(enrolled)):
         assert not await send(eve, served, payload)
     assert not await send(await app(town, ben), ben, bytes(33))
     for is_killed in (False, True):

@@ -9,14 +9,18 @@ from typing import NamedTuple
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
+from kukuri_sidecar.wire.keys import BOX_TAG_BYTES, open_secret_box, seal_secret_box
+
+KEY_HASH_BYTES = 12  # Ours: nobody finds a second key with this hash, and the path stays short for Windows.
 
 
 class Step(IntEnum):
-    """The kinds of request, in the order of an enrolment."""
+    """The kinds of request, in the order of an enrolment. A claim is no part of one."""
 
     ASK = 0
     OFFER = 1
     CHECK = 2
+    CLAIM = 3
 
 
 class Request(NamedTuple):
@@ -27,6 +31,7 @@ class Request(NamedTuple):
     access_key: bytes = b""
     seed: bytes = b""
     proof: bytes = b""  # Only in a check, and not in those of 0.7.0 and 0.8.0.
+    box: bytes = b""  # Only in a claim.
 
     def __repr__(self) -> str:
         return f"Request({self.step.name})"
@@ -34,7 +39,8 @@ class Request(NamedTuple):
 
 def encode_request(request: Request) -> bytes:
     """Return the payload of a direct message."""
-    return bytes([request.step]) + request.group_id + request.access_key + request.seed + request.proof
+    fields = request.group_id, request.access_key, request.seed, request.proof, request.box
+    return bytes([request.step]) + b"".join(fields)
 
 
 def decode_request(payload: bytes) -> Request:
@@ -42,9 +48,11 @@ def decode_request(payload: bytes) -> Request:
     if not payload or payload[0] >= len(Step):
         raise DecodeError("enrolment", 0, "unknown request")
     step = Step(payload[0])
-    end = 1 + ID_BYTES * (3 if step is Step.OFFER else 1)
+    end = 1 + ID_BYTES + {Step.OFFER: 2 * ID_BYTES, Step.CLAIM: ID_BYTES + BOX_TAG_BYTES}.get(step, 0)
     if len(payload) < end:
         raise DecodeError("enrolment", len(payload), "ends inside a field")
+    if step is Step.CLAIM:
+        return Request(step, TopicId(payload[1 : 1 + ID_BYTES]), box=payload[1 + ID_BYTES : end])
     group_id, *secrets = (payload[at : at + ID_BYTES] for at in range(1, end, ID_BYTES))
     if step is Step.CHECK and len(payload) >= end + ID_BYTES:
         return Request(step, TopicId(group_id), proof=payload[end : end + ID_BYTES])
@@ -54,6 +62,25 @@ def decode_request(payload: bytes) -> Request:
 def key_proof(access_key: bytes, caller: EndpointId) -> bytes:
     """Return what shows a keeper whether it has the same access key as its caller."""
     return digest(access_key, b"kukuri-sidecar/enrol/1/check" + caller, "sha256")
+
+
+def hash_key(group_id: TopicId, access_key: bytes) -> str:
+    """Return what recognises an access key, and neither reveals it nor proves it to anybody."""
+    return digest(access_key, b"kukuri-sidecar/enrol/1/mark" + group_id, "sha256")[:KEY_HASH_BYTES].hex()
+
+
+def make_claim(group_id: TopicId, access_key: bytes, key_hash: str, caller: EndpointId) -> Request:
+    """Return a request whose access key only a keeper with ``key_hash`` in its mark can read."""
+    return Request(Step.CLAIM, group_id, box=seal_secret_box(_claim_key(key_hash, caller), access_key))
+
+
+def open_claim(claim: Request, key_hash: str, caller: EndpointId) -> bytes | None:
+    """Return the access key in a claim, or None. It may be false, as the hash is no secret on the disk."""
+    return open_secret_box(_claim_key(key_hash, caller), claim.box)
+
+
+def _claim_key(key_hash: str, caller: EndpointId) -> bytes:
+    return digest(bytes.fromhex(key_hash), b"kukuri-sidecar/enrol/1/claim" + caller, "sha256")
 
 
 def rank(group_id: TopicId, keeper: EndpointId) -> bytes:

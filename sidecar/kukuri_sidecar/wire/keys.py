@@ -20,6 +20,8 @@ from nacl.bindings import (
     crypto_pwhash_alg,
     crypto_pwhash_ALG_ARGON2ID13,
     crypto_scalarmult_base,
+    crypto_secretbox,
+    crypto_secretbox_open,
     crypto_secretstream_xchacha20poly1305_init_pull,
     crypto_secretstream_xchacha20poly1305_init_push,
     crypto_secretstream_xchacha20poly1305_pull,
@@ -45,6 +47,7 @@ MAX_CHECKED_IDS = 4_096
 # Part of the wire format. This is the most memory that fits into the program's budget of 100 MB.
 ARGON_PASSES, ARGON_BYTES = 6, 32 << 20
 STREAM_HEADER_BYTES, STREAM_TAG_BYTES = 24, 17
+BOX_TAG_BYTES = 16
 _BOX_NONCE = bytes(24)
 
 
@@ -156,6 +159,19 @@ def seal_boxes(
             public = crypto_sign_ed25519_pk_to_curve25519(receiver)
             boxes[receiver] = crypto_box(plain, _BOX_NONCE, public, one_time_key)
     return crypto_scalarmult_base(one_time_key), boxes
+
+
+def seal_secret_box(key: bytes, plain: bytes) -> bytes:
+    """Return libsodium's secretbox. Its nonce is fixed, so a key must never seal two different texts."""
+    return crypto_secretbox(plain, _BOX_NONCE, key)
+
+
+def open_secret_box(key: bytes, box: bytes) -> bytes | None:
+    """Return what ``seal_secret_box`` has sealed with this key, or None."""
+    try:
+        return crypto_secretbox_open(box, _BOX_NONCE, key)
+    except CryptoError:
+        return None
 
 
 def stretch(password: bytes, salt: bytes) -> bytes:

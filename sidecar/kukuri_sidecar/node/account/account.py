@@ -15,6 +15,7 @@ from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.errors import IdentityMismatch, ModeMismatch, NotPermitted, SidecarError, StorageError
 from kukuri_sidecar.events import AccountChangedEvent, Event, StateChangedEvent, StateSyncedEvent
 from kukuri_sidecar.net.bell import Bell
+from kukuri_sidecar.node.account.claiming import Claiming
 from kukuri_sidecar.node.account.completeness import CATCHING_UP, Completeness
 from kukuri_sidecar.node.account.driver import NodeDriver
 from kukuri_sidecar.node.account.entering import read_secret, refusal
@@ -132,6 +133,7 @@ class Account:
         self._giving, self._fetching = Giving(driver, self._checked, files, tasks), anyio.Lock()
         self._enrolment, self._is_enrolling, self._is_offered = enrolment, False, False
         self._keeping, self._is_closed = Keeping(driver, self.wake), False
+        self._claiming = Claiming(driver.home, enrolment, tasks)
         self._locks_at, self._locks_at_ms = inf, 0
         self._trouble: Note | None = None  # Why the latest round of work has failed.
         self._told: dict[str, Any] = {}
@@ -407,6 +409,8 @@ class Account:
                 self._giving.look()
                 await self._driver.carry_out(plan, self._rules.obstacles)
                 await self._enrol()
+                if self._rules.ledger.is_recovering:
+                    self._claiming.look(is_unlocked=self._rules.is_unlocked)
             except SidecarError as error:
                 self._tell(TROUBLE.of(error.kind, shown=[error.message]))
                 raise

@@ -22,7 +22,7 @@ from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.topics.joining import Joining
 from kukuri_sidecar.proto.group.keyring import random_bytes
 from kukuri_sidecar.proto.patience import patience_s
-from kukuri_sidecar.wire.enrolment import Request, Step, encode_request, key_proof, rank
+from kukuri_sidecar.wire.enrolment import Request, Step, encode_request, hash_key, key_proof, make_claim, rank
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
 
 # Ours: an invitation lasts only as long as its attempt, so not even a kill leaves one open.
@@ -78,6 +78,15 @@ class Applicant:
         membership.topic.settings = replace(membership.topic.settings, no_keeper=False)
         await _mark(membership, len(group.log.entries))
         self.wake()
+
+    async def claim(self, membership: Membership, keeper: EndpointId) -> None:
+        """Have a keeper that has lost its table serve a group again. No other can read the access key."""
+        topic, key = membership.topic, membership.group.keys.secret[ID_BYTES:]
+        claim = make_claim(topic.topic_id, key, hash_key(topic.topic_id, key), self._groups.peers.own_id)
+        send = self._send if keeper in self._roll.listed else self._deliver
+        if await send(keeper, claim) == "yes" and topic.is_open:
+            self._groups.topics.swarm.streams.ask_for_proof(topic.topic_id, keeper)
+            topic.part(Joining).call(keeper)
 
     async def troubles(self, membership: Membership, deadline: float) -> dict[EndpointId, str]:
         """Return a finding's code for each keeper that has not taken a group, has lost it, or is full."""
@@ -260,6 +269,9 @@ class Applicant:
         if hint is None or peers.reputation.refuses(keeper):
             return "away"
         peers.learn(hint, "bootstrap")
+        return await self._deliver(keeper, request, timeout_s)
+
+    async def _deliver(self, keeper: EndpointId, request: Request, timeout_s: float = ANSWER_S) -> Answer:
         message = self._messenger.send(keeper, encode_request(request), timeout_s)
         try:
             await message.done.wait()

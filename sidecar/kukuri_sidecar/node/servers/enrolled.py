@@ -37,7 +37,7 @@ from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.inviting import group_request
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.direct import DirectStatus
-from kukuri_sidecar.wire.enrolment import Request, Step, decode_request, key_proof
+from kukuri_sidecar.wire.enrolment import Request, Step, decode_request, hash_key, key_proof, open_claim
 from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import ID_BYTES, SHORT_HEX_DIGITS, EndpointId, TopicId
 
@@ -162,7 +162,8 @@ class Enrolled:
     def figures(self) -> Figures:
         """Return the metrics of the enrolled groups."""
         waiting = self._allowances.waiting
-        return {"groups": len(self.rows) - waiting, "groups_waiting": waiting, **self._space}
+        groups = {"groups": len(self.rows) - waiting, "groups_waiting": waiting}
+        return {**groups, "groups_unclaimed": len(self.unclaimed), **self._space}
 
     def shortages(self) -> list[str]:
         """Return why a keeper that should take new groups takes none from anybody."""
@@ -228,6 +229,8 @@ class Enrolled:
 
     async def _consider(self, peer: EndpointId, request: Request) -> bool:
         node, group_id = self._node, request.group_id
+        if request.step is Step.CLAIM:
+            return await self._consider_claim(peer, request)
         has_data = await self._call(is_stored, self._folder, group_id)
         if group_id in self._changing:
             return self._refuse("conflict")
@@ -258,6 +261,20 @@ class Enrolled:
             finally:
                 node.enrolment.start_task(partial(self._await_admission, row))
         return True
+
+    async def _consider_claim(self, peer: EndpointId, claim: Request) -> bool:
+        """It never enrols a group. Recovering devices ask all keepers, so an unknown one is not logged."""
+        group_id = claim.group_id
+        if group_id in self._changing:
+            return False
+        if unclaimed := self.unclaimed.get(group_id):
+            access_key = open_claim(claim, unclaimed.mark.key_hash, peer) or b""
+            return await self._adopt(peer, claim._replace(access_key=access_key), unclaimed)
+        if not (row := self.rows.get(group_id)) or row.state != "kept":
+            return False
+        # Another caller may have been quicker, or our first answer was lost.
+        access_key = open_claim(claim, hash_key(group_id, row.access_key), peer) or b""
+        return compare_digest(access_key, row.access_key)
 
     async def _adopt(self, peer: EndpointId, offer: Request, unclaimed: Unclaimed) -> bool:
         """Serve a group again. It is never `waiting`, as that would erase it after a failure."""
@@ -395,10 +412,10 @@ class Enrolled:
             self._forget(group_id)
 
     async def _follow_bans(self) -> None:
-        """Do what `rooms --delete` and `--allow` have saved."""
+        """Do what `rooms --delete`, `--ban` and `--allow` have saved."""
         bans = await self._call(self._register.bans)
         self._deleted = set(bans)
-        for group_id in [one for one in bans if bans[one] == "deleting"]:
+        for group_id in bans:  # Even a `deleted` one has a row if it enrolled just as it was banned.
             if group_id in self.unclaimed and group_id not in self._changing:
                 self._doom(group_id)
             if row := self.rows.get(group_id):

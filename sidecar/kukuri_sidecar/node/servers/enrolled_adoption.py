@@ -1,4 +1,4 @@
-"""The enrolled groups whose rows are lost. Their data stays as it is until somebody offers the same key."""
+"""The enrolled groups whose rows are lost. Their data stays as it is until somebody shows the same key."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kukuri_sidecar.errors import StorageError
-from kukuri_sidecar.node.servers.enrolled_marks import Mark, hash_key
+from kukuri_sidecar.node.servers.enrolled_marks import Mark
 from kukuri_sidecar.node.servers.enrolled_register import Entry
 from kukuri_sidecar.node.servers.enrolled_table import FILES_PART, HISTORY_PART, STATE_PART
 from kukuri_sidecar.node.servers.kept_rooms import Sizes, is_stored, measure
-from kukuri_sidecar.wire.enrolment import Request
+from kukuri_sidecar.wire.enrolment import Request, hash_key
 from kukuri_sidecar.wire.ids import TopicId
 
 

@@ -12,7 +12,6 @@ import sys
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from hmac import digest
 from pathlib import Path
 from typing import Literal, NamedTuple, cast
 
@@ -22,7 +21,6 @@ from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, FILE_MODE, with_
 from kukuri_sidecar.wire.ids import ID_BYTES, TopicId
 
 MARKS_FOLDER = "enrolled-marks"
-KEY_HASH_BYTES = 12  # Ours: nobody finds a second key with this hash, and the path stays short for Windows.
 _NAME = re.compile(
     r"([0-9a-f]{64})\.([1-9][0-9]{0,17})\."
     r"(?:(0|[1-9][0-9]{0,17})\.([0-9a-f]{24})\.enrolled|(deleting|deleted|allowed|own))"
@@ -38,11 +36,6 @@ class Mark(NamedTuple):
     kind: Kind
     quota_bytes: int = 0
     key_hash: str = ""
-
-
-def hash_key(group_id: TopicId, access_key: bytes) -> str:
-    """Return what recognises an access key, and neither reveals it nor proves it to anybody."""
-    return digest(access_key, b"kukuri-sidecar/enrol/1/mark" + group_id, "sha256")[:KEY_HASH_BYTES].hex()
 
 
 class Marks:

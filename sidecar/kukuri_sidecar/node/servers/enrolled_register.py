@@ -15,9 +15,10 @@ from pathlib import Path
 from typing import Literal, NamedTuple, cast
 
 from kukuri_sidecar.errors import StorageError
-from kukuri_sidecar.node.servers.enrolled_marks import Kind, Mark, Marks, hash_key
+from kukuri_sidecar.node.servers.enrolled_marks import Kind, Mark, Marks
 from kukuri_sidecar.node.servers.enrolled_table import Change, EnrolledTable, Row, State
 from kukuri_sidecar.node.servers.kept_rooms import is_stored
+from kukuri_sidecar.wire.enrolment import hash_key
 from kukuri_sidecar.wire.ids import TopicId
 
 Standing = State | Literal["unclaimed", "allowed", "own"]
@@ -124,8 +125,11 @@ class Register:
         self.table.add(row, mark.serial)
 
     def forget(self, group_id: TopicId) -> None:
-        """Remove the enrolment of a group whose data is gone."""
+        """Remove the enrolment of a group whose data is gone. A ban that has come meanwhile stays."""
         entry = self._entry(group_id)
+        if entry.standing in BANNED:
+            self.decide(group_id, "deleted")
+            return
         enrolled = [one for one in entry.marks if one.kind == "enrolled"]
         self._marks.change([(group_id, None, enrolled)])
         self.table.move(
