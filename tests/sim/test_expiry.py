@@ -189,6 +189,7 @@ def test_days_are_read():
 async def test_a_ban_is_listed_and_lifted(town, capsys, is_running):
     def run(**options):
         given = {"invitations": None, "delete": None, "allow": None, "banned": False, "storage_key": None}
+        given["ban"] = None
         code = rooms.run(Namespace(data_dir=str(served.laptop._profile), json=True, **given | options))
         return code or json.loads(capsys.readouterr().out)
 

@@ -195,13 +195,32 @@ def _add_streams(commands: argparse._SubParsersAction[argparse.ArgumentParser]) 
     forward.add_argument("--name", default="", help="the name that your friend sees")
 
 
+class _Ban(argparse.Action):
+    """Without an id, ``--ban`` is a released abbreviation of ``--banned``."""
+
+    def __call__(
+        self, parser: argparse.ArgumentParser, given: argparse.Namespace, value: object, option: object = None
+    ) -> None:
+        setattr(given, "banned" if value is True else "ban", value)
+
+
 def _add_rooms(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    rooms = commands.add_parser("rooms", help="list a keeper's rooms with their sizes, or delete one")
+    rooms = commands.add_parser("rooms", help="list a keeper's rooms with their sizes, or delete or ban one")
     rooms.add_argument("--data-dir", metavar="DIR", required=True, help="the keeper's profile")
     rooms.add_argument("--invitations", metavar="FILE", help="show each room's line in this file")
     action = rooms.add_mutually_exclusive_group()
     action.add_argument("--delete", metavar="ID", help="delete this room's history, state and files")
-    action.add_argument("--banned", action="store_true", help="list the enrolled groups that were deleted")
+    banned = action.add_argument("--banned", action="store_true", help="list the groups that may not enrol")
+    # These abbreviations are released, and the next option would make them ambiguous.
+    rooms._option_string_actions |= {"--b": banned, "--ba": banned}
+    action.add_argument(
+        "--ban",
+        metavar="WHOLE_ID",
+        nargs="?",
+        const=True,
+        action=_Ban,
+        help="keep this group from enrolling, and delete it if it is here; without an id, like --banned",
+    )
     action.add_argument("--allow", metavar="ID", help="let such a group enrol again")
     rooms.add_argument("--json", action="store_true", help="print JSON, for programs")
 

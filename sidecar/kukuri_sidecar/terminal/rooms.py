@@ -1,18 +1,19 @@
-"""The ``rooms`` command, which lists a keeper's rooms with their sizes, deletes one, or lifts a ban."""
+"""The ``rooms`` command, which lists a keeper's rooms with their sizes, or deletes, bans or allows one."""
 
 from __future__ import annotations
 
 import argparse
 import re
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 
 from kukuri_sidecar.errors import ProfileInUse, ProfileLocked, SidecarError, StorageError
 from kukuri_sidecar.node.servers.enrolled_register import Register
-from kukuri_sidecar.node.servers.kept_rooms import delete, measure
+from kukuri_sidecar.node.servers.kept_rooms import delete, is_stored, measure
+from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE
 from kukuri_sidecar.node.storage.sealing import fitting_key
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.failures import EXIT_CODES
@@ -20,7 +21,7 @@ from kukuri_sidecar.terminal.keeper_topics import GivenTopics
 from kukuri_sidecar.terminal.progress_bar import amount
 from kukuri_sidecar.terminal.screen import console, grid, print_json, warn
 from kukuri_sidecar.terminal.session import profile_path
-from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.ids import ID_BYTES, TopicId
 from kukuri_sidecar.wire.pasted import clean_id
 
 SHOWN_DIGITS = 10  # as in `chat`
@@ -32,6 +33,8 @@ def run(arguments: argparse.Namespace) -> int:
     given = GivenTopics(arguments.invitations, ()).topics
     lines = {one.topic_id: int(one.label.rpartition(" ")[2]) for one in given}
     try:
+        if arguments.ban is not None:
+            return _run_ban(folder, arguments, lines)
         rooms, is_whole = measure(folder)
         if arguments.banned or arguments.allow is not None:
             return _run_bans(folder, arguments)
@@ -40,10 +43,7 @@ def run(arguments: argparse.Namespace) -> int:
             warn("warning: the index of files cannot be read, so public and wanted files are not counted")
         if arguments.delete is not None:
             topic_id = _chosen(arguments.delete, rooms, "--delete", "room", "--json without --delete")
-            if topic_id in lines:
-                raise UnusableInput(
-                    f"remove line {lines[topic_id]} of --invitations first, or the room returns"
-                )
+            _require_unlisted(topic_id, lines)
             key = fitting_key(folder, arguments.storage_key)
             (_delete_enrolled if topic_id in enrolled else delete)(folder, topic_id, key)
             rooms = {topic_id: rooms[topic_id]}
@@ -119,13 +119,41 @@ def _run_bans(folder: Path, arguments: argparse.Namespace) -> int:
     if arguments.json:
         print_json({"banned" if arguments.banned else "allowed": [{"topic_id": one.hex()} for one in ids]})
     elif arguments.banned:
-        console().print("\n".join(one.hex() for one in ids) or "no banned groups")
+        console().print("\n".join(one.hex() for one in ids) or "no banned groups", soft_wrap=True)
     else:
         console().print(f"{ids[0].hex()[:SHOWN_DIGITS]} may enrol again")
     return 0
 
 
-def _delete_enrolled(folder: Path, topic_id: TopicId, storage_key: bytes | None = None) -> None:
+def _run_ban(folder: Path, arguments: argparse.Namespace, lines: Mapping[TopicId, int]) -> int:
+    """Ban a group, whether or not the keeper has it or has ever run."""
+    topic_id = _whole_id(arguments.ban)
+    _require_unlisted(topic_id, lines)
+    if not folder.exists():
+        folder.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
+        warn(f"{folder} did not exist, so the ban is for a new keeper in that folder")
+    entry = (register := Register(folder)).read([topic_id]).get(topic_id)
+    if entry and entry.standing in ("waiting", "kept", "unclaimed", "deleting"):
+        _delete_enrolled(folder, topic_id, fitting_key(folder, arguments.storage_key), "--ban")
+    elif is_stored(folder, topic_id):
+        raise UnusableInput("--ban: this room is stored but not enrolled; erase it with --delete first")
+    else:
+        register.decide(topic_id, "deleted")
+    if arguments.json:
+        print_json({"banned": [{"topic_id": topic_id.hex()}]})
+    else:
+        console().print(f"{topic_id.hex()[:SHOWN_DIGITS]} is banned")
+    return 0
+
+
+def _require_unlisted(topic_id: TopicId, lines: Mapping[TopicId, int]) -> None:
+    if topic_id in lines:
+        raise UnusableInput(f"remove line {lines[topic_id]} of --invitations first, or the room returns")
+
+
+def _delete_enrolled(
+    folder: Path, topic_id: TopicId, storage_key: bytes | None = None, option: str = "--delete"
+) -> None:
     """Once the ban is saved, the keeper finishes what cannot be done from here."""
     register = Register(folder)
     try:
@@ -133,7 +161,7 @@ def _delete_enrolled(folder: Path, topic_id: TopicId, storage_key: bytes | None 
     except StorageError as exc:  # On a full disk, only erasing makes room for the ban.
         if obstacle := _erase(folder, topic_id, storage_key):
             raise UnusableInput(
-                f"--delete: {exc.message}, and {obstacle.message}; stop the keeper, and try again as the "
+                f"{option}: {exc.message}, and {obstacle.message}; stop the keeper, and try again as the "
                 "user who owns its folder"
             ) from None
         register.decide(topic_id, "deleted")
@@ -155,6 +183,17 @@ def _erase(folder: Path, topic_id: TopicId, storage_key: bytes | None) -> Sideca
     except (ProfileInUse, StorageError) as exc:
         return exc
     return None
+
+
+def _whole_id(typed: str) -> TopicId:
+    digits, size = clean_id(typed), 2 * ID_BYTES
+    if not re.fullmatch("[0-9a-f]*", digits):
+        cause = "is not hexadecimal"
+    elif len(digits) != size:
+        cause = f"has {len(digits)} digits"
+    else:
+        return TopicId.from_hex(digits)
+    raise UnusableInput(f"--ban: this id {cause}; give all {size} digits, as --banned and --json list them")
 
 
 def _chosen(typed: str, rooms: Iterable[TopicId], option: str, kind: str, listing: str) -> TopicId:
