@@ -27,6 +27,7 @@ HELP = {
     "topics_limit": "The value of --max-topics.",
     "groups": "Enrolled groups and accounts.",
     "groups_waiting": "Offered groups that have not admitted the keeper yet.",
+    "groups_unclaimed": "Groups that enrolled.sqlite has lost, and that no member has asked for since.",
     "groups_full": "Enrolled groups whose messages or state have filled their part of the quota.",
     "devices": "Connected devices.",
     "devices_limit": "The most devices that can be connected.",

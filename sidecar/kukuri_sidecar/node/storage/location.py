@@ -18,6 +18,7 @@ OWNER_PREFIX = "owner-"
 _EXPECTED_FILE = (
     r"lock|\.restoring|blobs|sealed-files|room-files\.sqlite.*|owner-.*|.*\.sidecar-tmp|(history|state)-[0-9a-f]{64}(\.[a-z]+)?\.sqlite.*"
     r"|(identity|config|topics|peers|opinions|bans|records|dht)\.json.*|storage-key\.check|host-key\.id"
+    r"|enrolled-marks|enrolled\.sqlite.*"  # `rooms --ban` writes these before a keeper's first start.
     r"|\.DS_Store|\._.*|desktop\.ini|Thumbs\.db|lost\+found|System Volume Information"
 )
 
