@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import ipaddress
 import re
+import socket
 import sys
 from collections.abc import Container, Iterable
 from typing import TYPE_CHECKING
@@ -63,6 +65,18 @@ def links() -> tuple[Link, ...]:
         Link(name, index, tuple(map(ipaddress.ip_interface, texts))) for name, index, texts in found if texts
     )
     return tuple(sorted(links, key=lambda link: link.index))
+
+
+def is_listing_forbidden() -> bool:
+    """Return whether ``links`` is empty because a sandbox forbids the netlink socket of getifaddrs."""
+    if sys.platform != "linux":
+        return False
+    try:
+        socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE).close()
+    except OSError as exc:
+        # Other errors, such as too many open files, pass by themselves.
+        return exc.errno in (errno.EAFNOSUPPORT, errno.EPERM, errno.EACCES) and not links()
+    return False
 
 
 def ranked_links(chosen: Container[str] = ()) -> tuple[list[Link], list[Link]]:

@@ -20,9 +20,10 @@ from kukuri_sidecar.node.history.file_traces import trace_files
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.persistence.memory import Memory, members_of, split_homes
 from kukuri_sidecar.node.persistence.startup_state import Opened, StartupState
+from kukuri_sidecar.node.reachability.sandbox import interface_warnings
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.hardening import harden
-from kukuri_sidecar.node.storage.location import open_default
+from kukuri_sidecar.node.storage.location import naming, open_default
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.usual_key import check_key
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
@@ -58,7 +59,8 @@ def open_profile(options: NodeOptions) -> Profile | None:
     Performs blocking I/O. Raises ProfileInUse, ProfileLocked or StorageError.
     """
     if options.data_dir:
-        return Profile.open(options.data_dir, options.storage_key)
+        with naming(options.data_dir, is_default=False):
+            return Profile.open(options.data_dir, options.storage_key)
     return open_default(
         options.client_name, has_key=options.secret_key_seed is not None, storage_key=options.storage_key
     )
@@ -92,6 +94,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     config, warnings = settings.effective.config, list(settings.warnings)
     if not options.is_server:  # A server is meant to be found, and usually bound to its public address.
         warnings += exposure_warnings(settings.effective)
+    warnings += interface_warnings(config)
     if profile and options.storage_key:
         from kukuri_sidecar.node.storage.sealing_pass import seal_profile  # It loads SQLite.
 

@@ -7,6 +7,7 @@ import sys
 
 from kukuri_sidecar.errors import WrongPassword
 from kukuri_sidecar.node.backup.restoring import restore
+from kukuri_sidecar.node.storage.location import naming
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.paths import absolute
 from kukuri_sidecar.terminal.progress_bar import shown
@@ -27,8 +28,8 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _restore(arguments: argparse.Namespace, password: str | None) -> int:
-    with shown("restoring") as report:
-        path, folder = absolute(arguments.file), absolute(arguments.data_dir)
+    path, folder = absolute(arguments.file), absolute(arguments.data_dir)
+    with shown("restoring") as report, naming(folder, is_default=False):
         warnings = restore(
             path, folder, password, report, new_device=arguments.new_device, storage_key=arguments.storage_key
         )

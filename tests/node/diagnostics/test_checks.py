@@ -123,6 +123,11 @@ CASES: list[tuple[Found, list[str]]] = [
     (found(), []),
     (Found(NOW), []),  # no probe succeeded, so no conclusion is possible
     (found({"interfaces": 0}, dht_hosts=hosts(), alive=None), ["offline"]),
+    (found({"interfaces": 0, "is_listing_forbidden": True}), ["interfaces_forbidden"]),
+    (
+        found({"interfaces": 0, "is_listing_forbidden": True}, dht_hosts=hosts(Reach.NO_ROUTE), alive=None),
+        ["udp_blocked"],  # the sandbox does not hide a worse fault
+    ),
     (found(dht_hosts=hosts(Reach.NO_ROUTE), alive=None, relays=(Relay(SILENT),)), ["offline"]),
     (found(dht_hosts=hosts(Reach.NO_ROUTE), alive=None), ["udp_blocked"]),  # a proxy is the only way out
     (found(dht_hosts=DEAD, alive=None, peers=()), ["udp_blocked", "use_invitation"]),

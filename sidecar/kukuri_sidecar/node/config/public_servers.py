@@ -29,7 +29,7 @@ TEST_GUARD = "KUKURI_TEST_GUARD"
 def home_relays(config: Config) -> tuple[str, ...]:
     """Return the candidate URLs for our home relay, the relay at which peers can reach us."""
     is_default = tuple(config.relay.urls) == PUBLIC_RELAYS
-    if config.relay.mode == "disabled" or (is_default and _is_on_loopback(config)):
+    if config.relay.mode == "disabled" or (is_default and is_on_loopback(config)):
         return ()
     return distinct_relays(config.relay.urls)
 
@@ -45,7 +45,7 @@ def fallback_resolvers(config: Config) -> tuple[SocketAddr, ...]:
     dns = config.dns
     is_wanted = dns.public_fallback and config.enable_dns and dns.origins and not dns.servers
     return (
-        PUBLIC_RESOLVERS if is_wanted and config.relay.mode != "only" and not _is_on_loopback(config) else ()
+        PUBLIC_RESOLVERS if is_wanted and config.relay.mode != "only" and not is_on_loopback(config) else ()
     )
 
 
@@ -87,7 +87,7 @@ def check_test_guard(config: Config) -> None:
 def _uses_public_dht(config: Config) -> bool:
     is_listed = any(node in PUBLIC_BOOTSTRAP_NODES for node in config.dht.bootstrap_nodes)
     # A DHT node that is bound to loopback ignores public bootstrap nodes.
-    return is_listed and uses_dht(config) and not _is_on_loopback(config)
+    return is_listed and uses_dht(config) and not is_on_loopback(config)
 
 
 def _uses_public_pkarr(config: Config) -> bool:
@@ -101,6 +101,7 @@ def _uses_public_origin(config: Config) -> bool:
     return is_listed and config.enable_dns and not config.dns.servers
 
 
-def _is_on_loopback(config: Config) -> bool:
+def is_on_loopback(config: Config) -> bool:
+    """Return whether every socket is bound to a loopback address."""
     binds = bind_address(config.net.bind_v4, "net.bind_v4"), bind_address(config.net.bind_v6, "net.bind_v6")
     return all(ip_address(address.host).is_loopback for address in binds if address)

@@ -6,6 +6,8 @@ from kukuri_sidecar.net.obstacles import REMEDIES, Obstacle
 
 ADVICE = {
     "offline": "This machine has no network. Connect it to a network, then try again.",
+    "interfaces_forbidden": "A sandbox hides this machine's addresses, so others may not find it. Allow "
+    "AF_NETLINK sockets for this program, under systemd in `RestrictAddressFamilies`.",
     "no_internet": "Nothing outside answers in any way. Check the network connection, and whether a browser "
     "shows a login page.",
     "udp_blocked_locally": "A local firewall blocks outgoing UDP. Allow it for this program.",

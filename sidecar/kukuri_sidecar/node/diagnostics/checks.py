@@ -71,9 +71,19 @@ def captive_portal(found: Found) -> CheckVerdict:
 
 def udp_egress(found: Found) -> CheckVerdict:
     """Check that our datagrams leave this machine and its network."""
-    now, hosts = found.now, found.dht_hosts
-    if not _is_on_loopback(now) and not now.interfaces:
+    now = found.now
+    if now.interfaces or _is_on_loopback(now):
+        return _udp_by_probes(found)
+    if not now.is_listing_forbidden:
         return CheckVerdict("fail", "no network interface has an address", "offline")
+    probed, cause = _udp_by_probes(found), "the system forbids AF_NETLINK, so our addresses are unknown"
+    if _is_failing(probed):
+        return CheckVerdict("fail", f"{probed.evidence}; also, {cause}", probed.advice_id)
+    return CheckVerdict("warn", cause, "interfaces_forbidden")
+
+
+def _udp_by_probes(found: Found) -> CheckVerdict:
+    hosts = found.dht_hosts
     asked = [*hosts.v4, *hosts.v6] if hosts else []
     answers = sum(reach in (Reach.ANSWERED, Reach.ODD) for reach in hosts.each) if hosts else 0
     if answers:

@@ -113,6 +113,7 @@ class Snapshot(Struct, frozen=True):
     silence_s: float | None = None
     is_multicast_port_taken: bool = False
     is_local_network_forbidden: bool = False  # True if macOS denies this app access to the local network.
+    is_listing_forbidden: bool = False  # True if a sandbox hides the interfaces, so that we count none.
     meets_at_pkarr: bool = False
     is_port_mapped: bool = False  # the router forwards a port to us
     # How many seconds our clock is ahead of each connected peer's. Peers that sent no time are omitted.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from kukuri_sidecar.net.interfaces import local_addresses
+from kukuri_sidecar.net.interfaces import is_listing_forbidden, local_addresses
 from kukuri_sidecar.net.proxies import unusable_settings
 from kukuri_sidecar.node.diagnostics.findings import Snapshot
 from kukuri_sidecar.node.diagnostics.probes import ProbeContext
@@ -37,6 +37,7 @@ def look(node: ProbeContext, insight: Insight) -> Snapshot:
         is_port_mapped=mapped is not None and is_public(mapped.host),
         is_multicast_port_taken=local is not None and local.is_port_taken,
         is_local_network_forbidden=local is not None and local.is_forbidden,
+        is_listing_forbidden=not addresses and is_listing_forbidden(),
         ahead_of_peers_s=services.peers.hellos.ahead_s(),
         unusable_proxies=() if node.config.net.proxy_url else tuple(unusable_settings(os.environ)),
         copy_reports=duplicates.count(node.own_id),

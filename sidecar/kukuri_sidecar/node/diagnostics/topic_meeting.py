@@ -111,6 +111,8 @@ def meeting_findings(
     is_sought = bool(sought) or any(one.found for one in searches if one.way != "announce")
     if is_findable:
         leading &= _BARS_CONNECTING if is_sought else _BARS_MEETING
+    elif not answered:  # Only the local network is left, which we cannot search without our addresses.
+        leading = leading | {one.id for one in checks if one.advice_id == "interfaces_forbidden"}
 
     if not topic.keys and settings.name and node.topics.traces.has_private(settings.name):
         yield finding("password_left_out")

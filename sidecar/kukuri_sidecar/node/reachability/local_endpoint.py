@@ -11,7 +11,7 @@ from anyio.abc import TaskStatus
 from kukuri_sidecar import __version__
 from kukuri_sidecar.common_types import API_VERSION, Address, AddressSource
 from kukuri_sidecar.events import NodeChangedEvent
-from kukuri_sidecar.net.interfaces import ranked_links, usable_addresses
+from kukuri_sidecar.net.interfaces import is_listing_forbidden, ranked_links, usable_addresses
 from kukuri_sidecar.net.network_watch import SystemChange, watch
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
@@ -45,6 +45,7 @@ class LocalEndpoint(Service):
         self._home = home
         self._interfaces: Sequence[str] = ()
         self._outer: frozenset[str] = frozenset()  # Those of ``_interfaces`` that lead out of this machine.
+        self._is_listing_forbidden = False
         self._reported: NodeChangedEvent | None = None
         self._voted: dict[bool, tuple[str, int | None]] = {}
         context.check_addresses.connect(self.check)
@@ -62,6 +63,7 @@ class LocalEndpoint(Service):
     def check(self, cause: SystemChange = SystemChange.ADDRESSES) -> None:
         """Notify the other services and the host application if our network, addresses or relay changed."""
         outer, bridges = ranked_links(self._context.config.local.interfaces)
+        self._is_listing_forbidden = not outer and is_listing_forbidden()
         all_before, self._interfaces = self._interfaces, usable_addresses(outer + bridges)
         before, self._outer = self._outer, frozenset(usable_addresses(outer))
         change = NetworkChange(0) if set(all_before) == set(self._interfaces) else NetworkChange.BRIDGES
@@ -119,7 +121,9 @@ class LocalEndpoint(Service):
         if self._context.config.offline:
             return Online.OFFLINE
         connected = [connection.address for connection in self._endpoint.connections]
-        return online(self._interfaces, connected, self._home.url, self._endpoint.bound)
+        seen = online(self._interfaces, connected, self._home.url, self._endpoint.bound)
+        # Where we may not list the addresses, having none does not mean that there is no network.
+        return Online.LOCAL_ONLY if seen is Online.OFFLINE and self._is_listing_forbidden else seen
 
     def addresses(self) -> tuple[SocketAddr, ...]:
         """Return the addresses at which we can be dialled without a relay."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 import logging
 import os
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from kukuri_sidecar.errors import StorageError
@@ -26,10 +28,31 @@ _log = logging.getLogger(__name__)
 
 
 def legacy_folder() -> Path:
-    """Return the profile folder that all applications of a user shared in release 0.1.0."""
+    """Return the profile folder that all of a user's apps shared in release 0.1.0. Raises StorageError."""
     from platformdirs import user_data_path
 
-    return user_data_path("kukuri-sidecar", appauthor=False)
+    try:
+        return user_data_path("kukuri-sidecar", appauthor=False)
+    except RuntimeError as exc:
+        raise StorageError(
+            "this user has no home folder for the profile: pass `data_dir`, or set HOME", operation="open"
+        ) from exc
+
+
+@contextmanager
+def naming(folder: Path, *, is_default: bool) -> Iterator[None]:
+    """If the system refuses to open ``folder``, add to the StorageError which folder that is."""
+    try:
+        yield
+    except StorageError as exc:
+        if exc.details.get("operation") != "open" or not isinstance(exc.__cause__, OSError):
+            raise
+        advice = "Check `data_dir` or `--data-dir`"
+        if is_default:
+            advice = (
+                f"The default folder is {_shown(folder)}: make it writable, or pass another as `data_dir`"
+            )
+        raise StorageError(f"{exc.message}. {advice}", **exc.details) from exc.__cause__
 
 
 def folder_name(client_name: str) -> str:
@@ -41,7 +64,8 @@ def folder_name(client_name: str) -> str:
 def default_folder(client_name: str, *, has_key: bool = False) -> Path:
     """Return the folder that the application would open now. Blocks; raises StorageError."""
     legacy, own = legacy_folder(), _own_folder(client_name)
-    return legacy if not os.path.lexists(own) and _may_use(legacy, client_name, has_key) else own
+    with naming(own if client_name else legacy, is_default=True):
+        return legacy if not os.path.lexists(own) and _may_use(legacy, client_name, has_key) else own
 
 
 def open_default(client_name: str, *, has_key: bool, storage_key: bytes | None = None) -> Profile | None:
@@ -50,9 +74,14 @@ def open_default(client_name: str, *, has_key: bool, storage_key: bytes | None =
     An application that supplies its own secret key (``has_key``) normally gets no folder, so we return None.
     But release 0.1.0 did create a folder for such applications, and we keep using that folder if it exists.
     """
-    legacy, name = legacy_folder(), folder_name(client_name)
+    try:
+        legacy, name = legacy_folder(), folder_name(client_name)
+    except StorageError:
+        if has_key:
+            return None
+        raise
     if default_folder(client_name, has_key=has_key) == legacy:
-        profile = Profile.open(legacy, storage_key)
+        profile = _open(legacy, storage_key)
         try:
             # Check again under the lock, because another application may have claimed the folder meanwhile.
             if _may_use(legacy, client_name, has_key):
@@ -64,7 +93,7 @@ def open_default(client_name: str, *, has_key: bool, storage_key: bytes | None =
             profile.close()
             raise
         profile.close()
-    return None if has_key else Profile.open(_own_folder(client_name), storage_key)
+    return None if has_key else _open(_own_folder(client_name), storage_key)
 
 
 def why_no_profile(folder: Path) -> str | None:
@@ -77,6 +106,21 @@ def why_no_profile(folder: Path) -> str | None:
     if not foreign or ("lock" in files and ("identity.json" in files or "topics.json" in files)):
         return None
     return f"the folder is not empty and is not a profile (it holds {foreign[0]!r}): name a new or empty one"
+
+
+def _open(default: Path, storage_key: bytes | None) -> Profile:
+    with naming(default, is_default=True):
+        return Profile.open(default, storage_key)
+
+
+def _shown(default: Path) -> str:
+    """Spell a default folder without the user's name, because users paste errors into public reports."""
+    bases = {"$XDG_DATA_HOME": os.environ.get("XDG_DATA_HOME", ""), "~": os.path.expanduser("~")}
+    for name, base in bases.items():
+        if os.path.isabs(base) and default.is_relative_to(base):
+            is_root = Path(base) == Path(default.anchor)
+            return str(default if is_root else name / default.relative_to(base))
+    return f"{default.relative_to(legacy_folder().parent)} in the user's data directory"
 
 
 def _own_folder(client_name: str) -> Path:

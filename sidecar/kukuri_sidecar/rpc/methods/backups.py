@@ -177,16 +177,18 @@ async def profile_restore(call: Call, params: ProfileRestoreParams) -> ProfileRe
 
     def work(report: Report) -> list[Note]:
         from kukuri_sidecar.node.backup.restoring import restore
-        from kukuri_sidecar.node.storage.location import default_folder
+        from kukuri_sidecar.node.storage.location import default_folder, naming
 
-        return restore(
-            path,
-            folder or default_folder(params.app or ""),
-            params.password,
-            report,
-            new_device=params.new_device,
-            storage_key=bytes.fromhex(params.storage_key_hex) if params.storage_key_hex else None,
-        )
+        target = folder or default_folder(params.app or "")
+        with naming(target, is_default=not folder):
+            return restore(
+                path,
+                target,
+                params.password,
+                report,
+                new_device=params.new_device,
+                storage_key=bytes.fromhex(params.storage_key_hex) if params.storage_key_hex else None,
+            )
 
     notes = listed(await _in_thread(call, work))
     return ProfileRestoreResult([one.message for one in notes], notes)

@@ -6,6 +6,7 @@ import argparse
 import sys
 
 from kukuri_sidecar.node.config.sources import merge
+from kukuri_sidecar.node.reachability.sandbox import interface_warnings
 from kukuri_sidecar.terminal.config_check import check_addresses, check_config
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.meet.output import as_json, as_report, has_passed, print_rows, progress
@@ -36,6 +37,8 @@ def meet(arguments: argparse.Namespace) -> bool:
     for source in sources.values():
         for warning in source.warnings:
             warn(f"warning: {warning}")
+    for warning in interface_warnings(effective.config):
+        warn(f"warning: {warning}")
     with progress(is_live=sys.stdout.isatty() and not arguments.json) as on_row:
         rows = run_trials(plan, wait_s, on_row)
     if arguments.json:
