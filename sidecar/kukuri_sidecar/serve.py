@@ -38,6 +38,7 @@ DEFAULT_RELAYED_BYTES_PER_S = 1_048_576
 DEFAULT_PUTS_PER_S = 10
 # A keeper has this long to leave its topics and save their history; after the last time it is ended.
 KEEPER_STOP_S, KEEPER_STOP_PER_TOPIC_S, KEEPER_END_S = 5.0, 0.01, 60.0
+HOME_RELAY_S = 5.0  # Ours: a keeper waits this long for a relay to name in its ticket.
 STDERR_FLUSH_S = 0.1
 DEFAULT_KEPT_TOPICS = 3_000
 KEEPER_PREFIX = "kukuri-sidecar serve keeper: "
@@ -201,6 +202,10 @@ def _add_keeper_options(keeper: argparse.ArgumentParser) -> None:
     enrolled.add_argument(
         "--expire", metavar="DAYS", help="erase those that no member has visited for so long; default: never"
     )
+    lower = keeper.add_argument_group("a value below a tenth of the former one applies only if you repeat it")
+    lower.add_argument("--lower-quota", metavar="SIZE", help="confirm this --quota, which erases data")
+    lower.add_argument("--lower-files", metavar="SIZE", help="confirm this --files, which erases files")
+    lower.add_argument("--lower-expire", metavar="DAYS", help="confirm this --expire, which erases groups")
     limits = keeper.add_argument_group("history of each topic; default: as its invitation says, or as before")
     limits.add_argument(
         "--forever",
@@ -391,12 +396,16 @@ async def _begin_keeping(
     """Join the topics and print the line of JSON. Raises InvalidConfig if all of them fail."""
     from kukuri_sidecar.net.memory_trimmer import without_full_collections
     from kukuri_sidecar.node.servers.enrolled import Terms
+    from kukuri_sidecar.node.servers.typo_guard import OPTIONS
 
+    lower = {one: value for one in OPTIONS if (value := getattr(arguments, f"lower_{one}")) is not None}
     terms = Terms(arguments.enrol, arguments.quota, arguments.total, arguments.expire)
     with without_full_collections():
-        problems = await keeper.start(given.topics, terms)
-    for warning in (*_warnings(node, has_bind=bool(arguments.bind)), *_some([*given.problems, *problems])):
+        problems = await keeper.start(given.topics, terms, lower)
+    warnings = [*_warnings(node, has_bind=bool(arguments.bind)), *keeper.warnings]
+    for warning in (*warnings, *_some([*given.problems, *problems])):
         _tell(f"warning: {warning}")
+    await _await_home_relay(node)
     line = {
         "ticket": node.local.ticket("iroh", "all")[0],
         "endpoint_id": node.endpoint_id.hex(),
@@ -404,6 +413,19 @@ async def _begin_keeping(
         "topic_ids": [topic_id.hex() for topic_id in keeper.topic_ids],
     }
     _announce(line, status, [keeper])
+
+
+async def _await_home_relay(node: Node) -> None:
+    """Apps that hide their address can use only the relay in the ticket, which they ship for years."""
+    import anyio
+
+    from kukuri_sidecar.node.config.public_servers import home_relays
+    from kukuri_sidecar.node.servers.keeper_reasons import NO_HOME_RELAY
+
+    with anyio.move_on_after(HOME_RELAY_S):
+        await node.home.chosen()
+    if node.home.url is None and home_relays(node.context.config):
+        _tell(f"warning: {NO_HOME_RELAY}")
 
 
 async def _follow_changes(keeper: Keeper, given: TopicSource, logs: LogHandler) -> None:

@@ -1,10 +1,12 @@
 """A keeper with a small disk, members on slow lines, and peers of 0.2.0."""
 
 import json
+import os
 import shutil
 import subprocess
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
 from random import Random
 
@@ -20,7 +22,7 @@ from e2e.test_kept_files_faults import appears
 from e2e.test_private_topics import invite, join
 from kukuri_sidecar.wire.room_files import SEALED_PIECE_BYTES
 from peers import released
-from peers.sidecar import LOOPBACK, command, node
+from peers.sidecar import DEADLINE_S, LOOPBACK, command, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
@@ -176,6 +178,47 @@ async def test_a_group_is_deleted_without_a_free_byte(tmp_path, line, small_disk
         await rooms("--delete", topic)
     assert not list(inside.glob(f"*{topic}*"))
     assert await rooms("--banned") == {"banned": [{"topic_id": topic}]}
+
+
+@pytest.mark.needs("mounts")
+async def test_typos_are_held_back_and_confirmed_without_a_free_byte(tmp_path, line, small_disk):  # noqa: F811
+    prefix, inside = small_disk
+    serve, log = [*prefix, *line, "--enrol", "--status", "0"], tmp_path / "log"
+
+    def fill():
+        with suppress(OSError), (inside / "ballast").open("ab", 0) as ballast:
+            while True:
+                ballast.write(bytes(4096))
+        assert shutil.disk_usage(inside).free == 0
+
+    def held_back(served):
+        with closing(HTTPConnection(served["status_address"], timeout=DEADLINE_S)) as monitor:
+            monitor.request("GET", "/health")
+            return {one for one in json.load(monitor.getresponse())["problems"] if one.startswith("lower-")}
+
+    async with (
+        keeper(*serve, "--quota", "2G", "--files", "5G", "--expire", "365") as served,
+        node(config=LOOPBACK | {"keepers": [served["ticket"]]}) as ada,
+    ):
+        topic = await groups.create(ada)
+        await ada.wait("topic.neighbor_up", topic_id=topic)
+        await becomes(ada, topic, await share(ada, topic, VIDEO[:600_000]), "kept")
+    serve += ["--quota", "1M", "--files", "2M", "--expire", "3"]
+    fill()
+    with log.open("wb") as stderr:
+        async with keeper(*serve, stderr=stderr) as served:
+            assert held_back(served) == {"lower-quota", "lower-files", "lower-expire"}
+    assert all(one in log.read_text() for one in ("--lower-quota 1M", "--lower-files 2M", "--lower-expire 3"))
+    assert list(inside.glob("sealed-files/*/*"))
+    fill()
+    confirmed = ["--lower-quota", "1024 kb", "--lower-files", "'2m'", "--lower-expire", "3"]
+    async with keeper(*serve, *confirmed) as served:
+        assert not held_back(served)
+        saved = {one.name for one in inside.glob("*.limit")}
+        assert saved == {"keeper-files.2097152.limit", "keeper-expire.3.limit"}
+        ballast = inside / "ballast"
+        os.truncate(ballast, ballast.stat().st_size - (1 << 20))  # The index of files needs a little space.
+        await appears(inside, "sealed-files/*/*", is_there=False)
 
 
 @pytest.mark.needs("mounts")

@@ -24,6 +24,7 @@ from kukuri_sidecar.terminal import rooms
 from sim.devices import b64
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
+from sim.town.keeper_lives import held
 from sim.town.loop import RUNNING
 from sim.town.town import in_town
 
@@ -105,6 +106,24 @@ async def test_a_move_brings_the_file_of_an_author_who_is_away(town):
     await ada.call("group.remove", topic_id=topic, endpoint_id=old.id)
     await old.kill()
     assert await fetch(ada, topic, photo) == PHOTO
+
+
+@in_town
+async def test_messages_move_only_with_the_next_updated_member(town):
+    ada, ben, topic = await family(town, old := await keeper(town))
+    await move(ada, old, new := await keeper(town, former=[old]))
+    for laptop in (ada.laptop, new):
+        await laptop.quit()
+    await say(ben, topic, b"only at the old keeper")
+    await sleep(30)
+    await ben.laptop.quit()
+    await serve(new, enrol=True)
+    await sleep(600)
+    assert held(old, topic) - held(new, topic)
+    ada.laptop.config |= lists([new], [old])
+    await ada.laptop.start()
+    await sleep(120)
+    assert held(old, topic) <= held(new, topic)
 
 
 @in_town

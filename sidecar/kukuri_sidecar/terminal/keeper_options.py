@@ -50,15 +50,17 @@ def run(arguments: argparse.Namespace) -> int:
         raise UnusableInput(
             "no topic to keep: give --invitations with a file of invitations, --topic or --enrol"
         )
-    for name in ("files", "quota", "total"):
+    for name in ("files", "quota", "total", "lower_files", "lower_quota"):
         if (text := getattr(arguments, name)) is not None:
-            setattr(arguments, name, read_size(text, f"--{name}"))
+            setattr(arguments, name, read_size(text, f"--{name.replace('_', '-')}"))
     if arguments.quota is not None and not LEAST_QUOTA_BYTES <= arguments.quota <= MOST_QUOTA_BYTES:
         raise UnusableInput("--quota: between 1M and 1T expected")
     if arguments.total == 0:
         raise UnusableInput("--total: to take no new groups, leave out --enrol")
     if arguments.expire is not None:
         arguments.expire = read_days(arguments.expire)
+    if arguments.lower_expire is not None:
+        arguments.lower_expire = read_days(arguments.lower_expire, "--lower-expire")
     config = dict(_binds(arguments.bind))
     if arguments.max_topics is not None:
         config["limits"] = {"topics": arguments.max_topics}
@@ -81,17 +83,17 @@ def read_size(text: str, option: str = "--files") -> int:
         raise UnusableInput(f"{option}: give a size, such as 5G, 1.5G or 500M")
     size = int(float(f"{match[1]}.{match[2] or 0}") * 1024 ** " kmgt".index(match[3] or " "))
     if 0 < size < LEAST_FILES_BYTES or size > MOST_FILES_BYTES:
-        bounds = "1M and 1T" if option == "--quota" else "1K and 1024T"
+        bounds = "1M and 1T" if option.endswith("-quota") else "1K and 1024T"
         raise UnusableInput(f"{option}: between {bounds} expected; a number without a unit counts bytes")
     return size
 
 
-def read_days(text: str) -> int:
+def read_days(text: str, option: str = "--expire") -> int:
     """Return the days of ``--expire``."""
     plain = unicodedata.normalize("NFKC", text).strip().strip("\"'")
     if not (re.fullmatch("[0-9]{1,5}", plain) and 1 <= int(plain) <= MOST_EXPIRE_DAYS):
         raise UnusableInput(
-            f"--expire: give a whole number of days from 1 to {MOST_EXPIRE_DAYS}, such as 365; "
+            f"{option}: give a whole number of days from 1 to {MOST_EXPIRE_DAYS}, such as 365; "
             "to erase nothing, leave the option out"
         )
     return int(plain)

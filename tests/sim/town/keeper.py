@@ -46,27 +46,38 @@ class Served:
     def _say(self, text):
         _say(self._logs, text)
 
-    async def _begin(self, lines, topics, files_bytes, terms, overrides):
+    async def _begin(self, lines, topics, files_bytes, terms, lower, overrides):
         check_overrides(overrides)
         self._write(lines)
         given, sidecar = GivenTopics(str(self.file), [*map(named, topics)]), self.laptop.sidecar
         self._keeper = Keeper(sidecar.node, overrides, files_bytes, self._say)
-        for problem in (*given.problems, *await self._keeper.start(given.topics, terms)):
+        problems = await self._keeper.start(given.topics, terms, lower)
+        for problem in (*self._keeper.warnings, *given.problems, *problems):
             self._say(problem)
         sidecar.tasks.start_soon(_follow_changes, self._keeper, given, self._logs)
 
 
 async def serve(
-    laptop, *lines, topics=(), files_bytes=None, enrol=False, quota=None, total=None, expire=None, **overrides
+    laptop,
+    *lines,
+    topics=(),
+    files_bytes=None,
+    enrol=False,
+    quota=None,
+    total=None,
+    expire=None,
+    lower=None,
+    **overrides,
 ):
     """Start a laptop as the keeper of these invitations, until it quits or is killed. Raises InvalidConfig.
 
     ``topics`` is `--topic`, ``files_bytes`` is `--files`, and ``overrides`` are options such as `--hours`.
+    ``lower`` has the values of `--lower-quota` and the like, as in ``{"quota": 1024}``.
     """
     laptop.options = {"defaults": DEFAULTS, "is_server": True} | laptop.options
     served = Served(await laptop.start())
     with laptop._running():
-        await served._begin(lines, topics, files_bytes, Terms(enrol, quota, total, expire), overrides)
+        await served._begin(lines, topics, files_bytes, Terms(enrol, quota, total, expire), lower, overrides)
     return served
 
 

@@ -5,19 +5,33 @@ from asyncio import sleep
 from contextlib import ExitStack
 from unittest.mock import patch
 
-from e2e.groups import say, texts
+from e2e.groups import invite, say, texts
 from e2e.kept_files import fetch, kept, share
 from kits.operator_kit import copy_of, lose_table, unwritable
 from kukuri_sidecar.node.groups.warnings import KEEPERS_FILES
 from kukuri_sidecar.node.servers import enrolled, expiry
 from peers.sidecar import RpcError
+from sim.town.keeper import serve
 from sim.town.keeper_lives import PAUSES_S, Life, User, first_complaints
 from sim.town.loop import RUNNING
 from sim.town.system import full_disk
 from sim.town.town import run
 
-BAD_DAYS = ("full_disk", "older_copy", "lost_table", "replaced", "replaced_in_haste", "expired", "visited")
+BAD_DAYS = (
+    "full_disk",
+    "older_copy",
+    "lost_table",
+    "replaced",
+    "replaced_in_haste",
+    "expired",
+    "visited",
+    "typos",
+)
 DAY_S, EXPIRE_DAYS = 60, 2
+# Each typo has the wrong unit or lacks digits, and would erase a file of ``PHOTO_BYTES``.
+MEANT = {"quota": 256 << 20, "files_bytes": 100 << 20, "expire": 365}
+TYPOS = {"quota": 256 << 10, "files_bytes": 100 << 10, "expire": 3}
+PHOTO_BYTES = 140_000
 
 
 class OperatorLife(Life):
@@ -123,6 +137,34 @@ class OperatorLife(Life):
     async def visited(self, keeper):
         await self.expired(keeper, is_visited=True)
 
+    async def typos(self, keeper):
+        """`--files` limits only the operator's own rooms, so this day has one."""
+        await self._alone(*self.users)
+        await self._create(self.users, keeper=False)
+        own = self.groups[-1]
+        line = await invite(self.ada.host, own.id, role="keeper")
+
+        async def restart(**options):
+            await self._stop(keeper)
+            return await serve(keeper.laptop, line, enrol=True, **options)
+
+        await restart(**MEANT)
+        await sleep(60)
+        await self._write(is_sure=False, size_bytes=PHOTO_BYTES)
+        assert len(self.files) == len(self.texts) == len(self.groups), self.told
+        stranger = await self._new_computer()
+        for _ in range(2):
+            served = await restart(**TYPOS)
+            await stranger.call("peer.connect", peer=keeper.address)
+            await sleep(5 * DAY_S)
+        await stranger.laptop.quit()
+        await self._read(self.groups)
+        assert {*served._keeper.problems()} == {"lower-quota", "lower-files", "lower-expire"}
+        self.groups.remove(own)
+        await restart(quota=MEANT["quota"])  # Without `--expire`, the days are counted anew.
+        await restart(expire=EXPIRE_DAYS, lower={"expire": EXPIRE_DAYS})  # Later days use this value.
+        await self._restart(keeper, expire=None)
+
     async def _stop(self, keeper):
         await self.rng.choice((keeper.laptop.quit, keeper.laptop.kill))()
 
@@ -144,14 +186,14 @@ class OperatorLife(Life):
         await self._create(self.users)
         await self.check(reads_notes=False)
 
-    async def _write(self, *, is_sure=True):
+    async def _write(self, *, is_sure=True, size_bytes=2_000):
         """Note what is called sent or kept. Unless the keeper is in trouble, that must be everything."""
         await self._alone(self.author)
         host = self.author.host
         if is_sure:
             await self.check(reads_notes=False)
         for group in self.groups:
-            text, data = self.rng.randbytes(8), self.rng.randbytes(2_000)
+            text, data = self.rng.randbytes(8), self.rng.randbytes(size_bytes)
             await say(host, group.id, text)
             file = await share(host, group.id, data)
             synced = await host.call("topic.sync", topic_id=group.id, sent=True, timeout_ms=8_000)

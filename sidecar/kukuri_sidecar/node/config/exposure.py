@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from ipaddress import ip_address
 
 from kukuri_sidecar.node.config.layers import Effective
 from kukuri_sidecar.node.config.meaning import bind_address
 from kukuri_sidecar.node.config.public_servers import rendezvous_relays
+from kukuri_sidecar.wire.ticket import parse_peer
 
 SEEN_BY_PKARR = (
     "relay.mode: `only` does not hide your IP address from the pkarr relays: set `net.proxy_url`, "
@@ -20,6 +21,10 @@ SEEN_BY_DNS = (
 NOT_BY_NAME = (
     "relay.mode: `only` turns off the DHT and the local network, so topics no longer meet by name, unless a "
     "provider or a bootstrap peer introduces members: turn on `rendezvous.pkarr`, or join by invitations"
+)
+NO_KEEPERS_RELAY = (
+    "{field}: the ticket of {keepers} names no relay and no look-up is on, so with `relay.mode: only` it is "
+    "reached only if it uses this device's home relay: use a ticket that names the keeper's relay"
 )
 ONLY_UDP = (
     "{field}: this address is used only for peers and the DHT. Relays, pkarr relays and DNS servers are "
@@ -39,8 +44,19 @@ def exposure_warnings(effective: Effective) -> Iterator[str]:
             yield SEEN_BY_DNS
         if config.rendezvous.schemes and (config.enable_dht or config.enable_local) and not meets_at_pkarr:
             yield NOT_BY_NAME
+        if not ((config.enable_pkarr and config.pkarr.relays) or (config.enable_dns and config.dns.origins)):
+            for field, tickets in ("keepers", config.keepers), ("former_keepers", config.former_keepers):
+                if ids := _without_relay(tickets):
+                    yield NO_KEEPERS_RELAY.format(field=field, keepers=", ".join(ids))
     for field, text in ("net.bind_v4", config.net.bind_v4), ("net.bind_v6", config.net.bind_v6):
         if address := bind_address(text, field):
             ip = ip_address(address.host)
             if not (ip.is_loopback or ip.is_unspecified):
                 yield ONLY_UDP.format(field=field)
+
+
+def _without_relay(tickets: Iterable[str]) -> list[str]:
+    """Return short ids. Two tickets can have one id, and then a relay in either is enough."""
+    peers = [*map(parse_peer, tickets)]
+    with_relay = {one.endpoint_id for one in peers if one.relay_urls}
+    return sorted({one.endpoint_id.short() for one in peers if one.endpoint_id not in with_relay})

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Protocol
 
+import anyio
 import msgspec
 from msgspec.structs import asdict, replace
 
@@ -15,9 +16,11 @@ from kukuri_sidecar.common_types import Standing
 from kukuri_sidecar.errors import DecodeError, InvalidConfig, LimitReached, SidecarError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.node import Node
-from kukuri_sidecar.node.servers.enrolled import Enrolled, Terms
-from kukuri_sidecar.node.servers.keeper_reasons import OF_SETTING, OTHER_IDENTITY, REASONS
+from kukuri_sidecar.node.servers.enrolled import NAMED_GROUPS, Enrolled, Terms
+from kukuri_sidecar.node.servers.keeper_reasons import OF_SETTING, OTHER_IDENTITY, REASONS, UNSERVED_FILES
+from kukuri_sidecar.node.servers.kept_rooms import with_sealed_files
 from kukuri_sidecar.node.servers.refusals import Figures, Refusals
+from kukuri_sidecar.node.servers.typo_guard import Option, TypoGuard
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.invitation import (
     GroupInvitation,
@@ -157,7 +160,7 @@ class Keeper:
         """``overrides`` are fields of ``history`` for all topics. Raises InvalidConfig.
 
         ``files_bytes`` is the quota for the files of all topics; without it none are kept.
-        ``say`` tells a person, in place of the log, whether groups have let this keeper in.
+        ``say`` tells a person, in place of the log, whether groups have let this keeper in, and warnings.
         """
         if any(topic.access == "private" for topic in node.topics.list(None)):
             raise InvalidConfig(
@@ -166,26 +169,48 @@ class Keeper:
         self._node = node
         self._say = say
         self._enrolled: Enrolled | None = None
-        self._overrides = overrides
+        self._overrides, self._files_bytes = overrides, files_bytes
+        self._guard: TypoGuard | None = None
         self._joined: dict[TopicId, list[KeptTopic]] = {}
         self._labels: dict[TopicId, str] = {}  # A joined topic's line may have moved since.
         self._told: dict[TopicId, Standing] = {}
         self._refusals = Refusals(REASONS)
         node.peers.tell_refusals(lambda setting: self._refusals.add(OF_SETTING[setting]))
-        node.room_files.keeper_bytes = files_bytes
         node.disk.writer.serve_keeper()
         node.insight.serve_keeper()
         node.topics.parts[Place.WATCHING] = partial(_StandingWatch, tell=self._tell_standing)
 
-    async def start(self, topics: Sequence[KeptTopic], terms: Terms) -> list[str]:
-        """Do the first ``keep``, and serve the enrolled groups. Raises StorageError or InvalidConfig."""
-        if profile := self._node.profile:
-            self._enrolled = Enrolled(self._node, profile, terms, self._refusals)
-            await self._enrolled.load()
+    async def start(
+        self, topics: Sequence[KeptTopic], terms: Terms, confirmed: Mapping[Option, int] | None = None
+    ) -> list[str]:
+        """Do the first ``keep``, and serve the enrolled groups. Raises StorageError or InvalidConfig.
+
+        ``confirmed`` has the values of the ``--lower-*`` options.
+        """
+        node = self._node
+        if profile := node.profile:
+            self._guard = guard = TypoGuard(
+                {"quota": terms.quota_bytes, "files": self._files_bytes, "expire": terms.expire_days},
+                confirmed or {},
+            )
+            node.room_files.keeper_bytes = await anyio.to_thread.run_sync(guard.settle, profile, "files")
+            days = await anyio.to_thread.run_sync(guard.settle, profile, "expire")
+            self._enrolled = Enrolled(node, profile, terms._replace(expire_days=days), self._refusals)
+            await self._enrolled.load(guard.quota_of)
+        else:
+            node.room_files.keeper_bytes = self._files_bytes
         problems = await self.keep(topics)
         if problems and not (self.topic_ids or terms.is_open or self.enrolled_count):
             raise InvalidConfig(problems[0])
         return problems + (await self._enrolled.resume() if self._enrolled else [])
+
+    @property
+    def warnings(self) -> list[str]:
+        """What the operator is told of the options, once the keeper has started."""
+        return [*self._held_back().values(), *(self._guard.warnings if self._guard else ())]
+
+    def _held_back(self) -> dict[str, str]:
+        return self._guard.problems(self._enrolled.rows) if self._guard and self._enrolled else {}
 
     def figures(self) -> Figures:
         """Return the metrics for ``--status``."""
@@ -207,6 +232,7 @@ class Keeper:
         found = {one: REASONS[one] for one in (self._enrolled.shortages() if self._enrolled else ())}
         if self._enrolled and self._enrolled.foreign:
             found["identity"] = OTHER_IDENTITY
+        found |= self._held_back()
         if node.peers.connected >= node.context.config.max_peers:
             found["max-peers"] = "all places for devices are used; raise max_peers, or add a keeper"
         if profile and (trouble := profile.worst_trouble() or profile.last_trouble):
@@ -241,7 +267,7 @@ class Keeper:
                 del self._joined[topic_id]
                 self._told.pop(topic_id, None)
                 await self._node.topics.release(topic_id)
-        problems = []
+        problems, served_before, enrolled_before = [], {*self._joined}, self._enrolled_ids()
         for topic in topics:
             if topic in self._joined.get(topic.topic_id, ()):
                 continue
@@ -262,12 +288,30 @@ class Keeper:
                 self._tell_standing(topic.topic_id)
                 for hint in request.bootstrap if is_urgent else ():
                     self._node.peers.hurry(hint.endpoint_id)
+        await self._warn_of_files([one for one in self._joined if one not in served_before], enrolled_before)
         if self.topic_ids or "waiting" not in self._told.values():
             return problems
         # Problems without a served topic would end a start, though a group may yet let this keeper in.
         for problem in problems:
             _log.warning("%s", problem)
         return []
+
+    def _enrolled_ids(self) -> set[TopicId]:
+        return {*self._enrolled.rows, *self._enrolled.unclaimed} if self._enrolled else set()
+
+    async def _warn_of_files(self, added: list[TopicId], enrolled_before: set[TopicId]) -> None:
+        """Name the new rooms whose files were served, which they no longer are without ``--files``."""
+        if not (added and self._files_bytes is None and (profile := self._node.profile)):
+            return
+        stored = await anyio.to_thread.run_sync(with_sealed_files, profile.path, added)
+        affected = enrolled_before.union(stored)
+        if labels := [self._labels[one] for one in added if one in affected]:
+            more = f" and {len(labels) - NAMED_GROUPS} more" if len(labels) > NAMED_GROUPS else ""
+            text = f"{', '.join(labels[:NAMED_GROUPS])}{more}: {UNSERVED_FILES}"
+            if self._say:
+                self._say(f"warning: {text}")
+            else:
+                _log.warning("%s", text)
 
     def _tell_standing(self, topic_id: TopicId) -> None:
         standing, before = self._node.groups.standing(topic_id), self._told.get(topic_id)

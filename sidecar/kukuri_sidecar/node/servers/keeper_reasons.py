@@ -39,6 +39,14 @@ UNCLAIMED = (
     "enrolled.sqlite lacks enrolled groups, as it was lost or replaced by an older copy; their data stays, "
     "and each is served again when one of its members connects"
 )
+UNSERVED_FILES = (
+    "files are not served and no new ones are kept, as a room from the file of invitations has no quota of "
+    "its own; the stored ones stay on the disk, so restart with --files and a size that holds them"
+)
+NO_HOME_RELAY = (
+    "the ticket names no relay, as none has answered, so apps with `relay.mode: only` may not reach this "
+    "keeper; check `relay.urls` and the network, and restart it before you ship the ticket"
+)
 # Key: the setting by which the pool of peers has refused.
 OF_SETTING = {
     "max_peers": "max-peers",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import sqlite3
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from itertools import product
@@ -72,6 +72,16 @@ def is_stored(folder: Path, topic_id: TopicId) -> bool:
     names = product(("history", "state"), ("", ".public", ".private", ".keeper"), ("sqlite", "sqlite2"))
     files = [log_name(topic_id), *(f"{kind}-{topic_id.hex()}{access}.{end}" for kind, access, end in names)]
     return any((folder / name).exists() for name in files)
+
+
+def with_sealed_files(folder: Path, topics: Iterable[TopicId]) -> list[TopicId]:
+    """Return those of these topics that have sealed files. One whose folder is unreadable is left out."""
+    found = []
+    for topic_id in topics:
+        with suppress(OSError):
+            if any(sealed_files(sealed_folder(folder / SEALED_FOLDER, topic_id))):
+                found.append(topic_id)
+    return found
 
 
 def delete(folder: Path, topic_id: TopicId, storage_key: bytes | None = None) -> None:
