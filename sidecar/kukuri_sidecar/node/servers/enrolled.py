@@ -84,15 +84,18 @@ class Enrolled:
         self._space: dict[str, float] = {}  # The last measurement, as metrics.
         self._refuse, self._resumed = refusals.add, anyio.Event()
 
-    async def load(self) -> None:
-        """Read the table and the marks, and answer from now on. Raises StorageError."""
+    async def load(self, quota_of: Callable[[TopicId, int], int]) -> None:
+        """Read the table and the marks, and answer from now on. Raises StorageError.
+
+        ``quota_of`` gets a saved group and its former quota, and returns the one in force.
+        """
         entries = await self._call(self._register.read)
         self.unclaimed = await self._call(find_unclaimed, self._folder, entries)
         standings = {one: entry.standing for one, entry in entries.items()}
         for group_id, standing in standings.items():
             row, claim = entries[group_id].row, entries[group_id].claim
             if row and claim and standing in ("waiting", "kept", "deleting"):
-                row.quota_bytes = self._terms.quota_bytes or claim.quota_bytes
+                row.quota_bytes = quota_of(group_id, claim.quota_bytes)
                 row.state = "deleting" if standing == "deleting" else row.state
                 self._add(row)
             elif standing == "deleting":
