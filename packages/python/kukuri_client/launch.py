@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from kukuri_client.logs import Log
 
 GRACE_S = 2.0  # how long each step of `close` waits
+NO_ANSWER = "the sidecar did not answer `shutdown`, so it may not have saved"
 
 Command = Union[Sequence[str], "os.PathLike[str]"]
 Args = Sequence[Union[str, "os.PathLike[str]"]]
@@ -52,6 +53,11 @@ def check_receiver(params: Mapping[str, object], found: str | None) -> None:
             f"only {bundled} may get the storage key, not {found}: "
             "unset KUKURI_SIDECAR_BIN, or use Kukuri.open"
         )
+
+
+def with_sigterm_grace(env: Mapping[str, str] | None) -> dict[str, str]:
+    """Return the environment of a sidecar that outlasts SIGTERM, so that our own handler can still use it."""
+    return {**(os.environ if env is None else env), "KUKURI_SIGTERM_GRACE": "1"}
 
 
 def options(env: dict[str, str] | None, log: Log | None) -> dict[str, Any]:

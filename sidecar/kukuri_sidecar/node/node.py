@@ -197,6 +197,13 @@ class Node:
             if self.profile:
                 self.profile.close()
 
+    async def save(self) -> None:
+        """Write now what would be written within seconds. Failures show in the log and in health."""
+        if self.autosave:
+            await self.autosave.save()
+        await self.history.save()
+        await self.shared_states.save()
+
     async def shutdown(self, deadline_s: float) -> ShutdownReport:
         """Leave all topics, wait for peers to ACK our data, and disconnect, all within ``deadline_s``."""
         deadline = anyio.current_time() + deadline_s

@@ -34,7 +34,10 @@ def watch(
     """
     signals = _end_signals()
     signal.pthread_sigmask(signal.SIG_BLOCK, signals)
-    _spawn("end-signal", lambda: on_end(signal.Signals(signal.sigwait(signals)).name))
+
+    def wait_for_signals() -> None:
+        while True:
+            on_end(signal.Signals(signal.sigwait(signals)).name)
 
     def wait_for_host() -> None:
         wait = _wait_by_kqueue if hasattr(select, "kqueue") else _wait_by_poll
@@ -43,6 +46,7 @@ def watch(
         else:
             on_hang_up()
 
+    _spawn("end-signal", wait_for_signals)
     _spawn("end-host", wait_for_host)
 
 

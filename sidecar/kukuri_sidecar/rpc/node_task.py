@@ -62,6 +62,7 @@ class NodeTask:
         self._loop = asyncio.get_running_loop()
         self._loading: asyncio.Future[None] | None = None
         self._running: asyncio.Task[None] | None = None
+        self._saving: asyncio.Task[None] | None = None
         self._stopping: asyncio.Task[ShutdownReport | None] | None = None
 
     @property
@@ -97,6 +98,8 @@ class NodeTask:
 
         if self.node is None or self._running is None or self._stopping is not None:
             raise ShuttingDown("the sidecar is shutting down")
+        if self._saving is not None:  # The successor takes over the files.
+            await asyncio.wait((self._saving,))
         successor = await rotate_identity(self.node, secret, deadline_s)
         if self._stopping is not None:
             raise ShuttingDown("the sidecar is shutting down")
@@ -131,6 +134,11 @@ class NodeTask:
     def _move_providers(self, registry: ProviderRegistry | None) -> None:
         former, self._providers = self.providers, registry
         self.providers.adopt(former)
+
+    def save(self) -> None:
+        """Start saving what the node would otherwise save within the next seconds."""
+        if self.node is not None and self._stopping is None:
+            self._saving = self._loop.create_task(_save(self.node))
 
     def stop(self, deadline_s: float) -> asyncio.Task[ShutdownReport | None]:
         """Start the node's shutdown, unless already started, and return the task that performs it.
@@ -174,6 +182,8 @@ class NodeTask:
         try:
             async with asyncio.timeout(deadline_s + STOP_MARGIN_S):
                 report = await self.node.shutdown(deadline_s)
+                if self._saving is not None:  # Nothing may write once the profile is unlocked.
+                    await asyncio.wait((self._saving,))
         except TimeoutError:
             _log.error("the node overran its deadline of %.1f s", deadline_s)
         except Exception:  # only log the failure, because the process is exiting anyway
@@ -181,6 +191,15 @@ class NodeTask:
         self._running.cancel()
         await asyncio.wait((self._running,), timeout=STOP_MARGIN_S)
         return report
+
+
+async def _save(node: Node) -> None:
+    try:
+        await node.save()
+    except Exception:  # only log the failure, because the shutdown saves again
+        _log.exception("the node failed to save")
+    else:
+        _log.debug("saving is done")
 
 
 def _cause(exc: BaseException | None) -> BaseException:

@@ -122,6 +122,13 @@ class Autosave(Service):
             self.topics.is_running = True
             task_status.started()
 
+    async def save(self) -> None:
+        """Save without waiting for the interval."""
+        if self.topics.is_running:
+            await self.topics.try_write()
+            await self.keeper.save()
+            await self.dht_memory.save(self._dht.saved)
+
     async def stop(self, deadline: float) -> None:
         """Save a final time, before shutdown makes the node leave its topics."""
         # Skip saving if start-up failed: a partly restored topic list would overwrite the complete one.
