@@ -25,7 +25,7 @@ export interface SpawnOptions {
   args?: readonly string[];
   /** Environment; default: ours. */
   env?: NodeJS.ProcessEnv;
-  /** Every line of stderr. */
+  /** Gets every line of the sidecar's log, by default as JSON. Without it, warnings and errors go to `process.emitWarning` as `KukuriWarning`. */
   onLog?: (line: string) => void;
   /** A line on stdout that is not JSON, or an error with `id: null` while no call is open. */
   onProtocolError?: (line: string) => void;

@@ -16,6 +16,7 @@ const FORGOTTEN_MS = 1000;
 const EVENTS_AHEAD = 4096;
 const GOOD_LIFE_MS = 60_000;
 const NUMBERS_PER_PROCESS = 1e9; // exceeds the number of subscriptions that one process ever creates
+const STORAGE_ERROR = Symbol("storageError"); // after `close`: why the profile lacks something, or null
 
 class KeptSidecar {
   #spawn;
@@ -44,6 +45,10 @@ class KeptSidecar {
 
   get pid() {
     return this.#process?.pid;
+  }
+
+  get [STORAGE_ERROR]() {
+    return this.#process?.[STORAGE_ERROR] ?? null;
   }
 
   /** Tells the latest process from the others; given an event, the process that has sent it. */
@@ -246,4 +251,4 @@ async function unless(signal, promise) {
   }
 }
 
-module.exports = { KeptSidecar };
+module.exports = { KeptSidecar, STORAGE_ERROR };

@@ -1,6 +1,7 @@
 /** Starts a sidecar for rooms. The rooms themselves are ES modules, because pages of Tauri load the same files. */
 const { RpcError, SidecarClosed, SidecarExit } = require("./errors.cjs");
 const { forStorageKey } = require("./find.cjs");
+const { STORAGE_ERROR } = require("./keep.cjs");
 const { copyOf } = require("./kept_settings.cjs");
 const { tidyName } = require("./names.cjs");
 const { KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
@@ -22,7 +23,7 @@ const Kukuri = {
     if (dataDir) params.data_dir = runtime.path.resolve(dataDir);
     // The key stays in this process, so that a restarted sidecar is the same member.
     if (ephemeral) Object.assign(params, { ephemeral, secret_key_hex: randomKey() });
-    let id, rooms;
+    let id, rooms, closed;
     const prepare = async (sidecar) => {
       const started = await sidecar.call("initialize", params);
       if (!id) for (const text of started.warnings) process.emitWarning(text, "KukuriWarning");
@@ -46,7 +47,7 @@ const Kukuri = {
       subscribe: (filter) => kept.openFeed(filter),
       name: NAME,
       hasProfile: !ephemeral,
-      close: () => kept.close(),
+      close: () => (closed ??= closeAndWarn(kept)),
       closedError: () => new SidecarClosed(0),
       errorOf: (method, { code, message, ...data }) => new RpcError(method, { code, message, data }),
       run: () => kept.call("ping").then(() => kept.run()),
@@ -72,6 +73,13 @@ const Kukuri = {
     }
   },
 };
+
+async function closeAndWarn(kept) {
+  await kept.close();
+  const error = kept[STORAGE_ERROR];
+  if (error) process.emitWarning(`not everything is saved: ${error}`, "KukuriWarning");
+  return error;
+}
 
 /** Even `undefined` is refused, as a keychain that has returned nothing must not lead to a plain profile. */
 function sealing(options) {

@@ -844,8 +844,11 @@ export interface Rooms {
   subscribe<Type extends string = string>(filter?: EventFilter<Type>, options?: { signal?: AbortSignal }): Promise<EventFeed<EventOf<Type>>>;
   /** Writes the profile into one file. `files` adds the stored files, and `overwrite` replaces an earlier backup. */
   backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; notes: Note[]; damaged: boolean; kept_as: string | null }>;
-  /** Waits for the writes that are on their way, ends the iterators and stops the sidecar. It leaves no room and deletes nothing. */
-  close(): Promise<void>;
+  /**
+   * Waits for the writes that are on their way, ends the iterators and stops the sidecar. It leaves no room and deletes nothing.
+   * If not everything could be saved, it warns and resolves to the cause and its remedy, otherwise to null. A page always gets null.
+   */
+  close(): Promise<string | null>;
   /** `await using` closes the node. */
   [Symbol.asyncDispose](): Promise<void>;
 }

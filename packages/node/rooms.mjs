@@ -188,7 +188,7 @@ export class Rooms {
     this.#isClosed = true;
     await Promise.all(Array.from(this.#joined.values(), ({ inside }) => inside.loops.settle()));
     this.#endAll();
-    await this.#host.close();
+    return (await this.#host.close()) ?? null;
   }
 
   [Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")]() {

@@ -1,7 +1,8 @@
 const { explained, RpcError, SidecarClosed, SidecarExit, UNADDRESSED } = require("./errors.cjs");
 const { checkMayGetKey, findSidecar } = require("./find.cjs");
-const { KeptSidecar } = require("./keep.cjs");
+const { KeptSidecar, STORAGE_ERROR } = require("./keep.cjs");
 const { LineSplitter } = require("./lines.cjs");
+const { surviveClosedStderr, warnOfLogLine } = require("./logs.cjs");
 const { CALL_OPTIONS, KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
 const { provide } = require("./provide.cjs");
 const { HOLDER, ProviderHolders } = require("./provider_holders.cjs");
@@ -11,6 +12,7 @@ const { timeoutOf, timerMs } = require("./timeouts.cjs");
 
 const POSIX = process.platform !== "win32";
 const STDERR_TAIL = 8192; // characters kept for error texts
+const NO_ANSWER = "the sidecar did not answer `shutdown`, so it may not have saved";
 
 /** One running sidecar process. */
 class Sidecar {
@@ -27,6 +29,7 @@ class Sidecar {
   #unsent = []; // the lines that wait until stdin drains
   #closing = null;
   #failure = null; // SidecarExit, once the process is gone
+  [STORAGE_ERROR] = null;
 
   /** Start the process. A failed start rejects the first call, with the reason. */
   static spawn(options = {}) {
@@ -54,8 +57,10 @@ class Sidecar {
       stdio: ["pipe", "pipe", "pipe"],
       windowsHide: true,
       detached: POSIX,
-      env: env ?? process.env,
+      // A service manager sends SIGTERM to both processes, and the host's handler still needs the sidecar.
+      env: { ...(env ?? process.env), KUKURI_SIGTERM_GRACE: "1" },
     };
+    surviveClosedStderr();
     this.#child = runtime.spawn(program, rest, options);
     this.exited = new Promise((resolve) => this.#watch(program, resolve));
     const lines = new LineSplitter();
@@ -66,7 +71,7 @@ class Sidecar {
     this.#child.stderr.on("data", (chunk) => {
       for (const line of logLines.push(chunk)) {
         this.#stderr = `${this.#stderr}${line}\n`.slice(-STDERR_TAIL);
-        onLog?.(line);
+        (onLog ?? warnOfLogLine)(line);
       }
     });
     this.#child.stdin.on("error", () => {}); // a broken pipe is reported by the exit
@@ -152,7 +157,10 @@ class Sidecar {
   }
 
   async #close() {
-    await this.#request("shutdown", {}, 3000).catch(() => {}); // a sidecar that cannot answer gets the next steps
+    this[STORAGE_ERROR] = await this.#request("shutdown", {}, 3000).then(
+      (result) => result?.storage_error ?? null,
+      (error) => (error.name === "TimeoutError" ? NO_ANSWER : null), // a sidecar that cannot answer gets the next steps
+    );
     this.#child.stdin.end();
     for (const signal of ["SIGTERM", "SIGKILL"]) {
       const exit = await within(2000, this.exited);

@@ -63,7 +63,7 @@ def test_the_bundled_program_gets_the_key_at_the_start_after_a_crash_and_to_rest
     down = Event()
     options = {"config": LOOPBACK, "storage_key": KEY, "first_pause_s": 0.01, "args": args}
     with Kukuri.open("garden", data_dir=root / "own", on_down=lambda *_: down.set(), **options) as node:
-        os.kill(node.sidecar.pid, signal.SIGTERM)
+        os.kill(node.sidecar.pid, signal.SIGINT if os.name == "posix" else signal.SIGTERM)
         assert down.wait(60)
         assert node.call("config.get")["config"]["max_peers"] == 7
         node.backup(root / "backup", password="thorn")
@@ -79,7 +79,7 @@ async def test_so_it_does_with_the_async_client(root, args):
     async with aio.Kukuri.open(
         "garden", data_dir=root / "own", on_down=lambda *_: down.set(), **options
     ) as node:
-        os.kill(node.sidecar.pid, signal.SIGTERM)
+        os.kill(node.sidecar.pid, signal.SIGINT if os.name == "posix" else signal.SIGTERM)
         await down.wait()
         assert (await node.call("config.get"))["config"]["max_peers"] == 7
         await node.backup(root / "backup", password="thorn")

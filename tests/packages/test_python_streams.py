@@ -70,7 +70,7 @@ def test_streams_come_back_or_report_their_port_and_end_with_the_room(options, t
         assert (failure.stream, failure.member, failure.reason) == (wrong, one.id, "not_listening")
 
         back = heard(ben, "rejoin")
-        os.kill(two.sidecar.pid, signal.SIGTERM)
+        os.kill(two.sidecar.pid, signal.SIGINT if os.name == "posix" else signal.SIGTERM)
         while True:
             with suppress(OSError):  # The port is free between the two processes.
                 stack.enter_context(socket.create_server(("127.0.0.1", wrong.port)))
@@ -83,7 +83,7 @@ def test_streams_come_back_or_report_their_port_and_end_with_the_room(options, t
         assert listed(two) == [(ben.id, port)]
 
         backs = [heard(room, "rejoin") for room in (ada, other)]
-        os.kill(one.sidecar.pid, signal.SIGTERM)
+        os.kill(one.sidecar.pid, signal.SIGINT if os.name == "posix" else signal.SIGTERM)
         for back in backs:
             back.get(timeout=DEADLINE_S)
         with first:

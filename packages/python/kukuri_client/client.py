@@ -45,7 +45,8 @@ class Sidecar:
         """
         line = launch.arguments(command, args)
         self._found = None if command else line[0]
-        self._process: subprocess.Popen[bytes] = subprocess.Popen(line, **launch.options(env, log))
+        options = launch.options(launch.with_sigterm_grace(env), log)
+        self._process: subprocess.Popen[bytes] = subprocess.Popen(line, **options)
         self._outbox: SimpleQueue[bytes | None] = SimpleQueue()  # None closes the sidecar's stdin
         self._session = Session(self._outbox.put)
         self._reader = _start_thread(self._read)
@@ -126,8 +127,11 @@ class Sidecar:
         The steps are ``shutdown``, end of stdin, SIGTERM, and SIGKILL to the group. Each waits up to 2 s.
         """
         self._session.is_closing = True
-        with suppress(RpcError, SidecarExit, TimeoutError):  # the next steps stop an unresponsive sidecar
-            self.call("shutdown", timeout_s=GRACE_S)
+        try:
+            with suppress(RpcError, SidecarExit):
+                self._session.storage_error = self._call("shutdown", timeout_s=GRACE_S).get("storage_error")
+        except TimeoutError:  # the next steps stop an unresponsive sidecar
+            self._session.storage_error = launch.NO_ANSWER
         self._outbox.put(None)
         for end in (self._process.terminate, lambda: launch.kill(self.pid)):
             try:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 from kukuri_client.account import Account
 from kukuri_client.client import Sidecar
 from kukuri_client.launch import Args, Command, command_for
-from kukuri_client.logs import Log
+from kukuri_client.logs import Log, warn_of_unsaved
 from kukuri_client.notifications import Notifications
 from kukuri_client.provide import Provider
 from kukuri_client.providers import Handler, OnError, Registration
@@ -115,6 +115,11 @@ class Kukuri:
     def id(self) -> str:
         """This node's endpoint id."""
         return self._state.id
+
+    @property
+    def storage_error(self) -> str | None:
+        """Once the node is closed: why not everything could be saved and the remedy, or None."""
+        return self.sidecar._restarts.storage_error
 
     @property
     def call(self) -> schema.Call:
@@ -237,11 +242,18 @@ class Kukuri:
         self._now(lambda: self._state.notify(loop))
         return Notifications(loop, self)
 
-    def close(self) -> None:
-        """End all iterators, and stop the sidecar. Later calls of a room raise RuntimeError."""
+    def close(self) -> str | None:
+        """End all iterators, and stop the sidecar. Later calls of a room raise RuntimeError.
+
+        If not everything could be saved, log a warning and return the cause and its remedy.
+        """
+        known = self.storage_error
         self._run(self._state.settle())
         self._now(self._state.close)
         self.sidecar.close()
+        if not known:
+            warn_of_unsaved(self.storage_error)
+        return self.storage_error
 
     def _room(self, state: RoomState) -> Room:
         with self._changed:

@@ -13,6 +13,12 @@ Log = Union[logging.Logger, Callable[[str], object]]  # noqa: UP007 - Python 3.9
 _LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 
 
+def warn_of_unsaved(storage_error: str | None) -> None:
+    """Log that a node has closed without saving everything, if so."""
+    if storage_error:
+        logging.getLogger("kukuri").warning("not everything is saved: %s", storage_error)
+
+
 def forward(log: Log, line: bytes) -> None:
     """Pass on one line. A function gets its text; a logger gets a record at the sidecar's own level."""
     text = line.decode(errors="replace").rstrip("\r\n")

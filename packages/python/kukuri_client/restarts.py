@@ -115,6 +115,11 @@ class Restarts(Generic[Client]):
         self._wake()
         return self.latest
 
+    @property
+    def storage_error(self) -> str | None:
+        """Why the closed process could not save everything."""
+        return self.latest._session.storage_error if self.latest else None
+
     def end_feeds(self) -> None:
         """End all loops over events. Call this after the last process has exited."""
         for feed in self._feeds:

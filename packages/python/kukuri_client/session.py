@@ -56,6 +56,7 @@ class Session:
 
     def __init__(self, write: Callable[[bytes], None]) -> None:
         self.exit: SidecarExit | None = None
+        self.storage_error: str | None = None  # what `close` has learnt from `shutdown`
         self.is_closing = False
         self.patches: Patches | None = None  # Only the processes of a kept sidecar have them.
         # Each process counts subscriptions from 1. With this added, a number also tells the process.

@@ -126,8 +126,12 @@ class AsyncSidecar:
 
     async def _ask_to_exit(self, process: Process) -> None:
         if self._pumps:
-            with suppress(RpcError, SidecarExit, TimeoutError):  # the next steps stop an unresponsive sidecar
-                await self.call("shutdown", timeout_s=GRACE_S)
+            try:
+                with suppress(RpcError, SidecarExit):
+                    result = await self._call("shutdown", timeout_s=GRACE_S)
+                    self._session.storage_error = result.get("storage_error")
+            except TimeoutError:  # the next steps stop an unresponsive sidecar
+                self._session.storage_error = launch.NO_ANSWER
         self._queue(None)
         for end in (process.terminate, lambda: launch.kill(process.pid)):
             with anyio.move_on_after(GRACE_S):
@@ -147,7 +151,7 @@ class AsyncSidecar:
             raise RuntimeError("a Sidecar starts only once: create a new one")
         await checkpoint_if_cancelled()
         with anyio.CancelScope(shield=True):
-            options = launch.options(self._env, self._log)
+            options = launch.options(launch.with_sigterm_grace(self._env), self._log)
             line = launch.arguments(self._command, self._args)
             self._found = None if self._command else line[0]
             self._started = await anyio.open_process(line, **options)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
@@ -18,7 +18,7 @@ from kukuri_client.aio.room import AsyncMessages, AsyncRoom
 from kukuri_client.aio.subscription import AsyncNodeSubscription, AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.launch import Args, Command, command_for
-from kukuri_client.logs import Log
+from kukuri_client.logs import Log, warn_of_unsaved
 from kukuri_client.providers import Handler, OnError, Registration
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.rooms.node import LOG, NodeState, tell_down
@@ -98,7 +98,8 @@ class AsyncKukuri:
         node.sidecar = AsyncSidecar.keep(
             prepare, command, args=args, env=env, log=log, on_down=stopped, first_pause_s=first_pause_s
         )
-        async with node.sidecar, background() as tasks:
+        async with AsyncExitStack() as at_end, node.sidecar, background() as tasks:
+            at_end.callback(lambda: warn_of_unsaved(node.storage_error))
             node._tasks = tasks
             node._events = await node.sidecar.subscribe(**await node._run(node._state.event_filter()))
             for loop in node._state.loops():
@@ -113,6 +114,11 @@ class AsyncKukuri:
     def id(self) -> str:
         """This node's endpoint id."""
         return self._state.id
+
+    @property
+    def storage_error(self) -> str | None:
+        """Once the node is closed: why not everything could be saved and the remedy, or None."""
+        return self.sidecar._restarts.storage_error
 
     @property
     def call(self) -> AsyncCall:
