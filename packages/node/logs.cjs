@@ -3,7 +3,10 @@ const TEXT_LINE = /^(?:warning|error|kukuri-sidecar: warning:) (.*)/;
 const HALF_A_REQUEST = "rpc.stdio: "; // This client's requests are whole, and stall only while the host is busy.
 const ignore = () => {};
 
-/** Other lines, such as those of a crash, are in `stderrTail` and in the error of the exit. */
+/**
+ * Other lines, such as those of a crash, are in `stderrTail` and in the error of the exit.
+ * @param {string} line
+ */
 function warnOfLogLine(line) {
   const { level, module, message, repeated, traceback } = fieldsOf(line);
   const isWarning = level === "warning" || level === "error";
@@ -13,6 +16,7 @@ function warnOfLogLine(line) {
   process.emitWarning(text.replace(/\p{Cc}/gu, " "), { type: "KukuriWarning", detail: traceback });
 }
 
+/** @param {string} line */
 function fieldsOf(line) {
   try {
     return JSON.parse(line) ?? {};
@@ -26,6 +30,7 @@ function surviveClosedStderr() {
   if (!process.listeners("warning").includes(onWarning)) process.on("warning", onWarning);
 }
 
+/** @param {Error} warning */
 function onWarning({ name }) {
   if (name === "KukuriWarning" && !process.stderr.listeners("error").includes(ignore)) process.stderr.on("error", ignore);
 }

@@ -81,6 +81,20 @@ while (!(await logged())) await new Promise((resolve) => setTimeout(resolve, 50)
 console.log(JSON.stringify([await node.close(), await node.close()]));
 """
 )
+# A request that the pipe cannot hold stays half written while the host blocks.
+BUSY = (
+    OPEN_IN_NODE
+    + """
+console.log(node.sidecar.pid);
+await told;
+const refused = node.call("ping", { padding: "x".repeat(900_000) }).catch(() => {});
+await new Promise(setImmediate);
+Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2500);
+await refused;
+await room.send("still here");
+await node.close();
+"""
+)
 
 
 @contextmanager
@@ -164,6 +178,15 @@ def test_node_tells_of_a_disk_that_takes_nothing(case, tmp_path):
         assert err.count(f"KukuriWarning: not everything is saved: {first}") == 1
         assert ("KukuriWarning: node." in err) == (case != "onLog")
         assert "ending:" not in err
+
+
+@pytest.mark.long
+@pytest.mark.needs("lab")
+def test_a_busy_node_host_without_a_network_gets_no_warning(tmp_path):
+    alone = ["unshare", "--net", "env", "-u", "KUKURI_TEST_GUARD", *command()]
+    with running(BUSY, tmp_path, config={}, command=alone) as (host, _):
+        assert host.communicate("\n", timeout=DEADLINE_S) == ("", "")
+    assert host.returncode == 0
 
 
 @pytest.mark.parametrize("client", CLIENTS)
