@@ -7,6 +7,7 @@ import { Devices } from "./devices/Devices";
 import { Menu } from "./Menu";
 import { type Connection, OPTIONS } from "./model";
 import { Notices } from "./shared/Notices";
+import { Unsaved } from "./shared/Unsaved";
 import { Welcome } from "./Welcome";
 
 const TITLE = "__NAME__";
@@ -56,6 +57,7 @@ export function App({ node }: { node: Connection }) {
     <>
       <Menu title={TITLE} rooms={rooms} chosen={chosen} onChoose={choose} />
       <div className="pane">
+        <Unsaved node={node} />
         <Notices>
           {room && <Chat key={room.id} node={node} room={room} />}
           {chosen === "new" && <Welcome title={TITLE} onCreate={createGroup} onJoin={accept} />}
