@@ -847,8 +847,9 @@ export interface Rooms {
   /**
    * Waits for the writes that are on their way, ends the iterators and stops the sidecar. It leaves no room and deletes nothing.
    * If not everything could be saved, it warns and resolves to the cause and its remedy, otherwise to null. A page always gets null.
+   * That `string | null` is typed as `any`, so that the result still fits where a `Promise<void>` is expected.
    */
-  close(): Promise<string | null>;
+  close(): Promise<any>;
   /** `await using` closes the node. */
   [Symbol.asyncDispose](): Promise<void>;
 }
