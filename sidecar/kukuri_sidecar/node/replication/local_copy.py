@@ -66,8 +66,8 @@ class LocalCopy(ABC):
         return ()
 
     @abstractmethod
-    def save_sent(self, arrival: int) -> None:
-        """Remember that our entries up to this arrival number are elsewhere."""
+    def save_sent(self, arrival: int, holders: bytes) -> None:
+        """Remember that our entries up to this arrival number are elsewhere, and with whom."""
 
     @abstractmethod
     def receive(self, peer: EndpointId, message: HistoryMessage) -> None:

@@ -92,7 +92,17 @@ class CopyPart(Part):
         if (copy := self._copy) is None:
             return True
         await copy.settle()
-        return await hand_over(self.topic, copy.exchange, copy.wake) and copy.is_whole
+        if await hand_over(self.topic, copy.exchange, copy.wake):
+            return copy.is_whole
+        if not self._can_compare(copy) or await copy.unsent.exists():
+            return False
+        # The neighbours may be full, which loses nothing that an absent member holds.
+        held = copy.unsent.with_members()
+        return bool(held) and await hand_over(self.topic, copy.exchange, copy.wake, held) and copy.is_whole
+
+    def _can_compare(self, copy: LocalCopy) -> bool:
+        now, is_in = anyio.current_time(), self.topic.is_open and self.topic.access.is_admitted
+        return is_in and copy.exchange.handover_moved_at(now, now) != -inf
 
     async def would_hand_over(self) -> bool:
         """Wait briefly for what is unsent. That only hurries a comparison that runs anyway."""
@@ -100,8 +110,7 @@ class CopyPart(Part):
             return True
         with anyio.move_on_after(PREVIEW_S):
             while copy.is_whole:
-                now, is_in = anyio.current_time(), self.topic.is_open and self.topic.access.is_admitted
-                if not is_in or copy.exchange.handover_moved_at(now, now) == -inf:
+                if not self._can_compare(copy):
                     # A leave wants a fresh proof, so it then also warns of what was sent earlier.
                     return not (copy.is_writing or copy.exchange.may_have_written()) and copy.is_whole
                 if not await copy.unsent.exists():

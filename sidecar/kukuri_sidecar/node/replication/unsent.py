@@ -9,6 +9,7 @@ from typing import Protocol
 import anyio
 
 from kukuri_sidecar.net.bell import Bell
+from kukuri_sidecar.node.replication.holders import Holders
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.askers import Asker
 from kukuri_sidecar.proto.history.exchange import REFRESH_S, REPEAT_S, HistoryExchange, HistoryMessage
@@ -43,7 +44,7 @@ class Copy(Protocol):
     def is_writing(self) -> bool: ...  # noqa: D102
     def own_rows(self, after: int, limit: int) -> OwnRows: ...  # noqa: D102
     def mark_shown(self, peer: EndpointId, positions: set[bytes]) -> Iterable[float]: ...  # noqa: D102
-    def save_sent(self, arrival: int) -> None: ...  # noqa: D102
+    def save_sent(self, arrival: int, holders: bytes) -> None: ...  # noqa: D102
     def wake(self) -> None: ...  # noqa: D102
 
 
@@ -57,12 +58,18 @@ class Watcher(Protocol):
 class Unsent:
     """Compares in the background, as the neighbours may be gone by the time that the host asks."""
 
-    def __init__(self, copy: Copy, sent: int, ask: Callable[[EndpointId, Survey], None]) -> None:
-        """Every entry of ours with an arrival number up to ``sent`` is known to be elsewhere."""
+    def __init__(
+        self, copy: Copy, sent: int, holders: bytes, ask: Callable[[EndpointId, Survey], None]
+    ) -> None:
+        """Every entry of ours with an arrival number up to ``sent`` is known to be elsewhere.
+
+        ``holders`` is what ``save_sent`` was given with that number.
+        """
         self._copy, self._context, self.ask = copy, copy.topic.context, ask
         self.watcher: Watcher | None = None
         self.news = Bell()  # It rings when ``exists`` may have changed, or a new ``hurry`` would help.
         self._sent, self._read_rows = sent, 0
+        self._holders = Holders.decode(holders, sent)
         self._steps: Iterator[float] | None = None
         self._handovers: dict[EndpointId, Handover] = {}
         self._began_at = self._awaited_until = -inf
@@ -87,6 +94,12 @@ class Unsent:
     def has_passed(self, arrival: int) -> bool:
         """Return whether our entry with this arrival number is known to be elsewhere."""
         return arrival <= self._sent
+
+    def with_members(self) -> range:
+        """Return the arrival numbers in which members hold all our entries. One who has gone holds none."""
+        holders, lets_in = self._holders, self._copy.topic.access.lets_in
+        is_held = holders.ids and all(map(lets_in, holders.ids))
+        return range(holders.after + 1, self._sent + 1) if is_held else range(0)
 
     async def can_be_sent(self) -> bool:
         """Return whether something is unsent, and a neighbour is there that could show it."""
@@ -147,7 +160,8 @@ class Unsent:
     def forget(self) -> None:
         """Begin anew, as a repair has added rows under any numbers."""
         self._sent, self._steps, self._handovers = 0, None, {}
-        self._copy.save_sent(0)
+        self._holders = Holders()
+        self._copy.save_sent(0, b"")
 
     def _is_eager(self, peer: EndpointId, now: float) -> bool:
         stirred_until = self._stirred_at.get(peer, -inf) + STIRRED_S
@@ -164,7 +178,15 @@ class Unsent:
             self.news.ring()
             if is_news or self._read_rows >= SAVED_ROWS:
                 self._read_rows = 0
-                self._copy.save_sent(self._sent)
+                self._copy.save_sent(self._sent, self._holders.encode(self._sent))
+
+    def _note_holder(self, peer: EndpointId, until: int) -> None:
+        """A keeper may drop entries when it is full, so a leave asks again for what only it has shown."""
+        topic = self._copy.topic
+        if topic.is_member(peer) and not topic.is_keeper(peer):
+            self._holders.add(peer, after=self._sent)
+        else:
+            self._holders = Holders(until)
 
     def _book(self, wait_s: float) -> None:
         if not self._copy.is_closed:
@@ -188,6 +210,7 @@ class Unsent:
                 positions.update(position for _, position in own)
                 yield STEP_S
             if positions and (peer := (yield from self._compare(positions, until))):
+                self._note_holder(peer, until)
                 # The marks come first, so that nothing that counts as sent is still called queued.
                 yield from self._copy.mark_shown(peer, positions)
             self._advance(until, is_news=bool(positions))

@@ -49,6 +49,7 @@ class Totals(Struct):
     gone: GoneTotals | None = None
     sent: int = 0  # Other devices hold all writes of ours up to this arrival number.
     writers: tuple[bytes, ...] = ()  # The ids under which this device has written here, the latest last.
+    holders: bytes = b""  # The members that have shown the latest of the sent writes.
 
 
 class Opened(NamedTuple):

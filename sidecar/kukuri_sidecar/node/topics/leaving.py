@@ -29,10 +29,15 @@ UNCONFIRMED = Note(
 )
 
 
-async def hand_over(topic: Topic, exchange: HistoryExchange, wake: Callable[[], None]) -> bool:
-    """Return whether a neighbour has shown all our entries of one store. ``wake`` has ``exchange`` polled."""
+async def hand_over(
+    topic: Topic, exchange: HistoryExchange, wake: Callable[[], None], spared: range = range(0)
+) -> bool:
+    """Return whether a neighbour has shown all our entries of one store. ``wake`` has ``exchange`` polled.
+
+    The entries whose arrival numbers are in ``spared`` need not be shown.
+    """
     began_at = anyio.current_time()
-    if not exchange.begin_handover():
+    if not exchange.begin_handover(spared):
         return True
     try:
         while not exchange.is_handed_over:

@@ -170,6 +170,7 @@ class HistoryExchange(Struct):
     own_devices: tuple[bytes, ...] = ()  # This device's id, and then its former ones.
     own_flags: int = OUR_RETRACTION  # These mark an entry as ours, under whichever key it was written.
     is_leaving: bool = False  # True during a handover.
+    spared: range = range(0)  # The arrival numbers that this handover leaves out.
     # A neighbour without outlines shows a message only by sending it, so we do not claim those in question.
     claimed: Callable[[tuple[SeqRange, ...]], tuple[SeqRange, ...]] | None = None
     on_shown: Callable[[EndpointId, list[bytes]], None] | None = None
@@ -318,9 +319,10 @@ class HistoryExchange(Struct):
 
     # --- leaving -------------------------------------------------------------------------------------------
 
-    def begin_handover(self) -> bool:
+    def begin_handover(self, spared: range = range(0)) -> bool:
         """Have each ``poll`` look for our entries at the neighbours; return False if we have none."""
-        self.is_leaving = self.may_have_written()
+        self.spared = spared
+        self.is_leaving = any(may_have_own(self.store, kind, self._is_owed) for kind in self.KINDS)
         return self.is_leaving
 
     def may_have_written(self) -> bool:
@@ -354,10 +356,13 @@ class HistoryExchange(Struct):
     def _is_own(self, row: Row) -> bool:
         return self.has_written(row.position, row.flags)
 
+    def _is_owed(self, row: Row) -> bool:
+        return row.arrival not in self.spared and self._is_own(row)
+
     def _hand_over(self, peer: EndpointId, partner: _Partner, now: float) -> Survey | None:
         if partner.handover is None:
             number = Asker.LEAVE.first_number(self.rng)
-            partner.handover = Handover(self.store, self.KINDS, self._is_own, number)
+            partner.handover = Handover(self.store, self.KINDS, self._is_owed, number)
         handover = partner.handover
         if handover.is_done or now < handover.due_at or not self.lines.may_send(peer, is_asked=True):
             return None
