@@ -23,8 +23,9 @@ _LENGTH_BYTES, _CHECK_BYTES = 2, 6
 class LogFile:
     """Appends and never rewrites. Both methods block, and are for the storage thread."""
 
-    def __init__(self, profile: Profile, name: str) -> None:
-        self._profile = profile
+    def __init__(self, profile: Profile, name: str, *, repairs: bool = True) -> None:
+        """Unless it ``repairs``, reading neither cuts the file nor reports trouble."""
+        self._profile, self._repairs = profile, repairs
         self._name = name
         self._path = profile.path / name
         self._torn_at: int | None = None
@@ -41,12 +42,13 @@ class LogFile:
                     yield content
                     end = file.tell()
                 rest = os.fstat(file.fileno()).st_size - end
-            if rest:
+            if rest and self._repairs:
                 self._cut(end, is_torn=bool(end) and rest <= MAX_RECORD_BYTES)
         except FileNotFoundError:
             return
         except (OSError, StorageError) as exc:
-            self._profile.report(self._name, trouble_of(exc))
+            if self._repairs:
+                self._profile.report(self._name, trouble_of(exc))
 
     def append(self, contents: Sequence[bytes]) -> Trouble | None:
         """Put entries on the disk itself; return why that has failed."""

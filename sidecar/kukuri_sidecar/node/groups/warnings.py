@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from typing import Protocol
 
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.public_servers import home_relays
+from kukuri_sidecar.node.groups.conversations import Conversations
 from kukuri_sidecar.node.groups.membership import Membership
 from kukuri_sidecar.node.topics.leaving import LAST_ADMIN
 from kukuri_sidecar.notes import Note
@@ -201,10 +203,17 @@ class RemovalFromAll:
         return [warning.about(some, "in {topics}: {note}") for warning, some in groups.items()]
 
 
+class Leaver(Protocol):
+    """What a leave needs of a ``Membership``, which a group that is not joined lacks."""
+
+    conversations: Conversations
+    has_said_farewell: bool
+
+
 class Departure:
     """Create it before this device leaves, and ask for the warnings after the wait."""
 
-    def __init__(self, membership: Membership, group: Group) -> None:
+    def __init__(self, membership: Leaver, group: Group) -> None:
         self._group, self._conversations = group, membership.conversations.seen_in(group)
         self._own, self._heirs = self._group.own, self._conversations.heirs()
         self._had_key, self._was_last_admin = bool(self._group.stored_key), self._group.is_last_admin
@@ -232,7 +241,7 @@ class Departure:
 class Leave:
     """A departure by `topic.leave`, which erases the log and so can tell the members only once."""
 
-    def __init__(self, membership: Membership, group: Group) -> None:
+    def __init__(self, membership: Leaver, group: Group) -> None:
         self._membership, self._group, self._own = membership, group, group.own
         self._departure, self._invitations = Departure(membership, group), OpenInvitations(group)
         self._would_tell = False

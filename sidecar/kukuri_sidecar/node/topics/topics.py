@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from weakref import WeakValueDictionary
 
@@ -249,17 +249,25 @@ class Topics(Service):
             if topic.settings.rendezvous is None and config.rendezvous != before.rendezvous:
                 joining.search()
 
-    async def leave(self, topic_id: TopicId, *, forget: bool = True) -> Left:
+    async def leave(
+        self,
+        topic_id: TopicId,
+        *,
+        forget: bool = True,
+        on_unjoined: Callable[[], Awaitable[None]] | None = None,
+    ) -> Left:
         """Leave a topic; ``forget`` deletes it, otherwise it is kept as paused.
 
-        ``forget`` also erases what an earlier run has left of a topic that is not joined now. Raises
-        UnknownTopic, and StorageError if something stays on the disk.
+        ``forget`` also erases what an earlier run has left of a topic that is not joined now, after
+        ``on_unjoined`` has read it. Raises UnknownTopic, and StorageError if something stays on the disk.
         """
         if joined := self.find(topic_id):
             for part in joined.parts:
                 part.leaving()
         async with self._lock_of(topic_id):
             topic = self.to_leave(topic_id, forget=forget)
+            if on_unjoined and not self.find(topic_id):
+                await on_unjoined()
             for part in () if forget else topic.parts:
                 await part.pausing()
             is_handed_over = not forget or await self._hand_over(topic)

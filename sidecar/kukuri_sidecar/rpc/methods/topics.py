@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Literal
 
+from anyio import to_thread
 from msgspec import UNSET, Meta, UnsetType
 from msgspec.structs import replace
 
@@ -180,7 +181,8 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
 
     Unless you only pause, the call erases the topic's key and history before it returns. That also works for
     a private topic or a history of an earlier run that is not joined now, and it declines a group of the
-    account that is `waiting`.
+    account that is `waiting`. A topic that is not joined gets the notes of a leave without a neighbour, and
+    `writes_unconfirmed` whenever it has a history or a state.
 
     Before that it waits, for at most 20 s, until a neighbour holds what this device has written to the
     history and the state. If none does, it leaves all the same, and `note` says so. A dry run waits for
@@ -205,6 +207,13 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
         from kukuri_sidecar.node.groups.warnings import Leave
 
         departure = Leave(membership, membership.group)
+    may_lose_writes = False
+
+    async def read_unjoined() -> None:
+        nonlocal departure, may_lose_writes
+        departure, may_lose_writes = await _unjoined(call, topic_id)
+
+    leave = partial(call.server.node.topics.leave, topic_id, forget=params.forget, on_unjoined=read_unjoined)
     account = call.server.node.accounts.current
     if (
         params.forget
@@ -213,10 +222,11 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
         and await account.decline(topic_id)
     ):
         with suppress(UnknownTopic):  # Only a group that was lost to damage has something to erase.
-            await call.server.node.topics.leave(topic_id)
-        return TopicLeaveResult(state="left")
-    left = await call.server.node.topics.leave(topic_id, forget=params.forget)
-    note, notes = _leave_notes(departure, is_handed_over=left.is_handed_over)
+            await leave()
+        note, notes = _leave_notes(departure, is_handed_over=not may_lose_writes)
+        return TopicLeaveResult(state="left", note=note, notes=notes)
+    left = await leave()
+    note, notes = _leave_notes(departure, is_handed_over=left.is_handed_over and not may_lose_writes)
     if params.remove_blobs:
         await call.server.node.blobs.transfers.remove_topic(topic_id)
     return TopicLeaveResult(state=literal(left.state), note=note, notes=notes)
@@ -231,7 +241,9 @@ async def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParam
         account = node.accounts.current
         if not (params.forget and account and account.would_decline(topic_id)):
             node.topics.to_leave(topic_id, forget=params.forget)
-        return TopicLeaveResult(state="left")
+        unjoined, may_lose_writes = await _unjoined(call, topic_id)
+        note, notes = _leave_notes(unjoined, is_handed_over=not may_lose_writes)
+        return TopicLeaveResult(state="left", note=note, notes=notes)
     result = TopicLeaveResult(state=literal(node.topics.list([topic_id])[0].state))
     if not erases:
         return result
@@ -242,6 +254,28 @@ async def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParam
         departure = Leave.rehearsed(membership)
     note, notes = _leave_notes(departure, is_handed_over=is_handed_over)
     return replace(result, note=note, notes=notes)
+
+
+async def _unjoined(call: Call, topic_id: TopicId) -> tuple[Leave | None, bool]:
+    """Return the leave of a group that is not joined, and whether a topic may hold writes of this device.
+
+    Its stores stay closed, as opening one can change it, and no neighbour is there to confirm anything.
+    """
+    node = call.server.node
+    if (trace := node.topics.traces.of(topic_id)) is None:
+        return None, False
+    has_stores = bool(node.history.disk.profile and (trace.history or trace.state_bytes))
+    if not trace.is_private:
+        return None, has_stores
+    await to_thread.run_sync(node.groups.prepare)
+    from kukuri_sidecar.node.groups.unjoined import read_unjoined
+    from kukuri_sidecar.node.groups.warnings import Leave
+
+    entry = node.autosave.topics.entries.get(topic_id.hex()) if node.autosave else None
+    if (stored := await read_unjoined(node.groups, topic_id, entry.keys if entry else None)) is None:
+        return None, has_stores
+    own = stored.group.own
+    return Leave(stored, stored.group), has_stores and not (own and own.kind == "keeper")
 
 
 def _leave_notes(departure: Leave | None, *, is_handed_over: bool) -> tuple[str | UnsetType, NotesIfAny]:
