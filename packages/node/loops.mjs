@@ -2,8 +2,8 @@
  * The loops over one room's messages, fed by the sidecar's cursors.
  *
  * The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored messages with
- * a cursor of its own until both have the same position. That one stops while the loop is full, so it holds nobody up.
- * A filtered loop keeps its own cursor for good, and gets nothing from the room's.
+ * a cursor of its own until the sidecar says that both have caught up. That one stops while the loop is full, so it
+ * holds nobody up. A filtered loop keeps its own cursor for good, and gets nothing from the room's.
  * The first loop begins behind, at the join, if its room has given way to the others, see `Early`.
  */
 import { copyOf } from "./copies.mjs";
@@ -40,6 +40,7 @@ export class Loops {
   #sent = new Map(); // own session → its latest number
   #retracted = new Map(); // id → its author's `person`, and whether a listener was told
   #hasRetractions = false; // stays when all were hidings, and are undone
+  #comparesPositions = true; // until the sidecar turns out to send `topic.caught_up`, which none up to 0.9.0 does
   #isOver = false;
 
   /** `room` has `message`, which makes one of an entry, `emit`, `hears`, `history`, `checks` and `isKeeper`. */
@@ -190,6 +191,13 @@ export class Loops {
     await this.pass(entry);
   }
 
+  /** Takes a `topic.caught_up` of the process `run`. */
+  caughtUp({ cursors }, run) {
+    this.#comparesPositions = false;
+    const isLevel = (one) => cursors.some((cursor) => isSame(one, { run, cursor }));
+    if (isLevel(this.#cursor)) for (const loop of this.#loops) if (isLevel(loop.cursor)) this.#rejoin(loop);
+  }
+
   /** Hands an entry of the room's cursor to the loops. */
   async pass(entry) {
     const { stored } = entry;
@@ -277,7 +285,12 @@ export class Loops {
   }
 
   #meet(loop) {
-    if (loop.filter || !loop.isBehind || loop.held || loop.position === null || loop.position !== this.#position) return;
+    if (this.#comparesPositions && loop.position !== null && loop.position === this.#position) this.#rejoin(loop);
+  }
+
+  /** The room's cursor feeds the loop from here on. */
+  #rejoin(loop) {
+    if (loop.filter || !loop.isBehind || loop.held) return;
     // The history gives neither a retracted message nor its edits, and they are no loss.
     if (this.#hasRetractions && !this.#mayLose) loop.owed = 0;
     this.#goLive(loop);

@@ -3,6 +3,7 @@
 import gc
 import queue
 from dataclasses import replace
+from functools import partial
 
 import anyio
 import pytest
@@ -220,3 +221,36 @@ def test_a_first_loop_after_a_leave_is_told_of_its_gap(tmp_path):
         room.leave()
         assert list(room.messages()) == []
         assert gaps.get(timeout=DEADLINE_S) == Gap(None, 4)
+
+
+@pytest.mark.usefixtures("three_fit")
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_first_loop_that_reads_from_disk_has_no_gap_after_a_retraction_and_a_hiding(client, tmp_path):
+    with with_profile(client, tmp_path) as host, opened("blocking", config=DIRECT) as guest:
+        room = host.do(host.node.create, "hidden early")
+        other = guest.node.join(host.do(room.invite))
+        gaps, retracted = told(host, room, "gap"), told(host, room, "retracted")
+        *_, mistake = send(host, room, [1, 2, 3, 4, 5, 0])
+        (spam,) = send(host, room, [0], other)
+        host.do(room.retract, mistake.id)
+        host.do(partial(room.remove, spam.person, hide_messages=True))
+        assert [retracted.get(timeout=DEADLINE_S).id for _ in range(2)] == [mistake.id, spam.id]
+        loop = on_loop(host, room.messages)
+        assert [one.data for one in take(host, loop, 5)] == [1, 2, 3, 4, 5]
+        host.do(room.leave)
+        assert rest(host, loop) == []
+    assert gaps.empty()
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("three_fit")
+def test_a_first_loop_catches_up_quietly_at_a_sidecar_that_does_not_say_so(tmp_path, caplog, recwarn):
+    with with_profile("blocking", tmp_path, command=released.command(commit=released.ELEVENTH)) as host:
+        room = host.node.join("older", history="forever")
+        send(host, room, [1, 2, 3, 4])
+        loop = room.messages()
+        assert [one.data for one in take(host, loop, 4)] == [1, 2, 3, 4]
+        room.send(5)
+        assert take(host, loop, 1)[0].data == 5
+        assert not any(one.is_behind for one in room._state.loops.all if not one.filters)
+    assert "caught_up" not in caplog.text + str([one.message for one in recwarn])

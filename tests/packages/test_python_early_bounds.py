@@ -179,3 +179,18 @@ def test_no_position_skips_what_a_loop_has_missed():
     room.open()
     room.from_disk(0)
     assert (room.rest("position"), room.gaps) == (["join", "after 0", "after 0"], [1])
+
+
+def test_a_loop_joins_the_rooms_cursor_only_when_both_have_caught_up_and_a_real_gap_is_reported():
+    room = gave_way(3)
+    room.loops.caught_up({"cursors": [ROOMS]}, 1)
+    room.open()
+    for name in 0, 2:
+        room.from_disk(name)
+    for cursors, run in ([LOOPS], 1), ([ROOMS], 1), ([ROOMS, LOOPS], 2):
+        room.loops.caught_up({"cursors": cursors}, run)
+    assert room.gaps == []
+    room.loops.caught_up({"cursors": [ROOMS, LOOPS]}, 1)
+    assert room.gaps == [1]
+    room.live(3)
+    assert (room.rest(), room.gaps) == ([0, 2, 3], [1])

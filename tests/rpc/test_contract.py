@@ -309,6 +309,20 @@ def test_a_host_hears_that_its_read_mark_has_moved(host: Host) -> None:
     host.result("events.unsubscribe", subscription=number)
 
 
+def test_a_host_hears_that_a_cursor_has_caught_up(host: Host) -> None:
+    topic_id = host.result("topic.join", topic="caught up", mode="signed", history={})["topic_id"]
+    host.result("topic.publish", topic_id=topic_id, payload_b64="aGk=", if_isolated="queue")
+    types = ["topic.entry", "topic.caught_up"]
+    number = host.result("events.subscribe", types=types, topic_ids=[topic_id])["subscription"]
+    cursor = host.result("topic.follow", topic_id=topic_id, past=True)["cursor"]
+    events = []
+    while len(events) < 2:
+        if (event := host.event())["subscription"] == number:
+            events.append(event)
+    assert ([one["type"] for one in events], events[1]["cursors"]) == (types, [cursor])
+    host.result("events.unsubscribe", subscription=number)
+
+
 def test_a_host_hears_that_its_account_has_changed(host: Host) -> None:
     number = host.result("events.subscribe", types=["account.changed"])["subscription"]
     host.result("account.create")

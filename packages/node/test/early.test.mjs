@@ -226,3 +226,16 @@ test("a first loop after a leave gets what the room has held", LIMIT, async () =
   await room.leave();
   assert.deepEqual(await rest(room.messages()), [1, 2]);
 });
+
+test("a first loop that reads from disk has no gap after a retraction and a hiding", LIMIT, async () => {
+  const [room, other] = await groupOf(nodes);
+  const gaps = gapsOf(room);
+  await sendLarge(room, 45);
+  const [mistake] = await send(room, room, [["mistake"]]);
+  const [spam] = await send(other, room, [["spam"]]);
+  for (const change of [() => room.retract(mistake.id), () => room.remove(spam.person, { hideMessages: true })]) await Promise.all([when(room, "retracted"), change()]);
+  const messages = room.messages();
+  const got = await take(messages, 45);
+  await room.leave();
+  assert.deepEqual([got.map(({ data }) => data[0]), await rest(messages), gaps], [range(45), [], []]);
+});

@@ -162,3 +162,16 @@ test("no position skips what a loop has missed", async () => {
   await room.fromDisk(0);
   assert.deepEqual([await room.rest(loop, "position"), room.gaps], [["join", "after 0", "after 0"], [1]]);
 });
+
+test("a loop joins the room's cursor only when both have caught up, and a real gap is reported", async () => {
+  const room = await gaveWay(3);
+  room.loops.caughtUp({ cursors: [ROOMS] }, 1);
+  const loop = await room.open();
+  for (const id of [0, 2]) await room.fromDisk(id);
+  for (const [cursors, run] of [[[LOOPS], 1], [[ROOMS], 1], [[ROOMS, LOOPS], 2]]) room.loops.caughtUp({ cursors }, run);
+  assert.deepEqual(room.gaps, []);
+  room.loops.caughtUp({ cursors: [ROOMS, LOOPS] }, 1);
+  assert.deepEqual(room.gaps, [1]);
+  await room.live(3);
+  assert.deepEqual([await room.rest(loop), room.gaps], [[0, 2, 3], [1]]);
+});

@@ -111,6 +111,23 @@ class TopicEntryEvent(Event, tag="topic.entry"):
     ) = UNSET
 
 
+class TopicCaughtUpEvent(Event, tag="topic.caught_up"):
+    """A cursor has sent all that is stored. Sent only to subscriptions that name this type.
+
+    It follows the stored entries of a new cursor. Unless that is `folded`, it comes again whenever the cursor
+    has fallen behind and caught up, as after a fetch.
+    """
+
+    topic_id: TopicIdHex
+    cursors: Annotated[
+        list[int],
+        Meta(
+            description="All cursors of the topic that are caught up now. Their next entries are the same, "
+            "filters aside, even if their last positions differ."
+        ),
+    ]
+
+
 class TopicMarkedEvent(Event, tag="topic.marked"):
     """A read mark may have moved, on this device or on another one of its person. Count the unread again."""
 

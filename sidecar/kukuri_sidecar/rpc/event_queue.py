@@ -243,9 +243,9 @@ def _lagged(bucket: _Bucket) -> events.LaggedEvent:
 def matches(patterns: list[str] | None, kind: str) -> bool:
     """Return whether event type ``kind`` matches ``patterns``. None matches every type except `log`.
 
-    `topic.entry` repeats `topic.message`, so it needs its full name.
+    `topic.entry` repeats `topic.message`, so it needs its full name, as does the other event of cursors.
     """
-    if kind == "topic.entry":
+    if kind in ("topic.entry", "topic.caught_up"):
         return kind in (patterns or ())
     if patterns is None:
         return kind != "log"

@@ -1,8 +1,8 @@
 """The loops over one room's messages, fed by the sidecar's cursors.
 
 The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored
-messages with a cursor of its own until both have the same position. That one stops while the loop is full,
-so it holds nobody up. A filtered loop keeps its own cursor for good, and gets nothing from the room's.
+messages with a cursor of its own until the sidecar says that both have caught up. That one stops while the
+loop is full, so it holds nobody up. A filtered loop keeps its own cursor, and gets nothing from the room's.
 The first loop begins behind, at the join, if its room has given way to the others, see ``Early``.
 """
 
@@ -100,6 +100,7 @@ class Loops:
         self._sent: dict[int | None, int] = {}  # the latest number of each own session
         self._retracted: dict[str, bool] = {}  # whether a listener was told, by id
         self._has_retracted = False
+        self._compares_positions = True  # No sidecar up to 0.9.0 sends ``topic.caught_up``.
         self._is_over = False
 
     @property
@@ -238,6 +239,14 @@ class Loops:
         self.pass_on(entry)
         return True
 
+    def caught_up(self, event: Json, run: int) -> None:
+        """Take a ``topic.caught_up`` of the process ``run``."""
+        self._compares_positions = False
+        level = [(run, cursor) for cursor in event["cursors"]]
+        for loop in self.all if self._cursor in level else ():
+            if loop.cursor in level:
+                self._rejoin(loop)
+
     def pass_on(self, entry: Json) -> None:
         """Hand an entry of the room's cursor to the loops."""
         is_stored, message = entry.get("stored", False), None
@@ -363,9 +372,12 @@ class Loops:
             reader.push(message)
 
     def _meet(self, loop: Loop) -> None:
-        if loop.filters:
-            return
-        if loop.is_behind and loop.held is None and loop.position and loop.position == self._position:
+        if self._compares_positions and loop.position and loop.position == self._position:
+            self._rejoin(loop)
+
+    def _rejoin(self, loop: Loop) -> None:
+        """The room's cursor feeds the loop from here on."""
+        if loop.is_behind and loop.held is None and not loop.filters:
             if self._has_retracted and not self._may_lose:
                 loop.owed = (
                     0  # The history gives neither a retracted message nor its edits, which is no loss.

@@ -107,6 +107,8 @@ class NodeState:
             if self.is_older
             else [*HISTORY_TYPES, *REQUEST_TYPES, *STATE_TYPES, *GROUP_TYPES, *STREAM_TYPES, *ACCOUNT_TYPES]
         )
+        if answer.get("tells_caught_up"):  # An older sidecar would warn of the name.
+            types.append("topic.caught_up")
         # A sidecar has both fields or neither.
         return {"types": types, "cursor_prefix": PREFIX} if "was_open" in answer else {"types": types}
 
@@ -391,6 +393,8 @@ class NodeState:
                 room.loops.pass_on(event)
             elif event["type"] == "topic.entry":
                 is_live = room.loops.hear(event, self._heard)
+            elif event["type"] == "topic.caught_up":
+                room.loops.caught_up(event, self._heard)
             elif event["type"] in REQUEST_TYPES:
                 is_live = yield from room.requests.hear(event)
             elif event["type"] == "group.changed":
