@@ -2728,6 +2728,15 @@ export interface TopicCancelResult {
   was_open: boolean;
 }
 
+/** A cursor has sent all that is stored. Sent only to subscriptions that name this type. It follows the stored entries of a new cursor. Unless that is `folded`, it comes again whenever the cursor has fallen behind and caught up, as after a fetch. */
+export interface TopicCaughtUpEvent {
+  type: "topic.caught_up";
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** All cursors of the topic that are caught up now. Their next entries are the same, filters aside, even if their last positions differ. */
+  cursors: Array<number>;
+}
+
 /** Params of `topic.count`. */
 export interface TopicCountParams {
   /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list. Default: null. */
@@ -3639,10 +3648,12 @@ export interface TopicUnfollowParams {
 export interface TopicUnfollowResult {
   /** false: the cursor was unknown, or had already ended. */
   was_open: boolean;
+  /** Always true. Sidecars without the event `topic.caught_up` lack this field. Default: true. */
+  tells_caught_up?: boolean;
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupLateEvent | GroupDoubtEvent | GroupJoinRequestEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicCaughtUpEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupLateEvent | GroupDoubtEvent | GroupJoinRequestEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {

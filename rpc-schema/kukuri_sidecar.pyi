@@ -2514,6 +2514,14 @@ class TopicCancelResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: no request with this label was waiting."""
 
+class TopicCaughtUpEvent(EventHeader, total=False):
+    """A cursor has sent all that is stored. Sent only to subscriptions that name this type. It follows the stored entries of a new cursor. Unless that is `folded`, it comes again whenever the cursor has fallen behind and caught up, as after a fetch."""
+    type: Required[Literal["topic.caught_up"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    cursors: Required[list[int]]
+    """All cursors of the topic that are caught up now. Their next entries are the same, filters aside, even if their last positions differ."""
+
 _TopicCountParams = TypedDict("_TopicCountParams", {"from": "list[str] | None"}, total=False)
 class TopicCountParams(_TopicCountParams, total=False):
     """Params of `topic.count`."""
@@ -3371,8 +3379,10 @@ class TopicUnfollowResult(TypedDict, total=False):
     """Result of `topic.unfollow`."""
     was_open: Required[bool]
     """false: the cursor was unknown, or had already ended."""
+    tells_caught_up: bool
+    """Always true. Sidecars without the event `topic.caught_up` lack this field."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicCaughtUpEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload

@@ -29,6 +29,7 @@ export async function eventFilter(call, name) {
   const answer = await call("topic.unfollow", { cursor: NO_CURSOR }).catch((error) => (error.kind === "method_not_found" ? null : Promise.reject(error)));
   if (!answer) return { types: [...TYPES, "topic.message"] };
   const types = [...TYPES, "topic.entry", "topic.synced", "topic.syncing", "topic.marked", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES, "stream.*", "account.*", "topic.state"];
+  if (answer.tells_caught_up) types.push("topic.caught_up"); // An older sidecar would warn of the name.
   return "was_open" in answer ? { types, cursor_prefix: `${name} ` } : { types }; // A sidecar has both fields or neither.
 }
 
@@ -250,6 +251,7 @@ export class Rooms {
       else if (event.type === "blob.progress") for (const listener of this.#progress) queueMicrotask(() => listener(event));
       else if (event.type === "blob.unavailable") for (const id of event.topic_ids) await this.#joined.get(id)?.inside.hear(event);
       else if (event.type === "topic.entry") await inside?.loops.hear(event, this.#host.runOf(event));
+      else if (event.type === "topic.caught_up") inside?.loops.caughtUp(event, this.#host.runOf(event));
       else if (event.type.startsWith("state.")) await inside?.state.hear(event, this.#host.runOf(event));
       else if (event.type === "stream.failed") for (const { streams } of this.#joined.values()) streams?.hear(event, this.#host.runOf(event));
       else if (event.type === "node.changed") await this.#checkId(event.endpoint_id);
