@@ -14,7 +14,7 @@ from string import Template
 from threading import Timer
 
 import pytest
-from kukuri_client import Kukuri, TestNetwork
+from kukuri_client import Kukuri, Room, TestNetwork
 
 from install.guides import files
 from install.projects import PATIENCE_S, EmptyProject
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.needs("proc")]
 
 GUIDE = ROOT / "docs/guides/service.md"
 UNIT = files(GUIDE)["pingbot.service"]
-REMOVED = int(re.search(r"RestartPreventExitStatus=(\d+)", UNIT)[1])
+NO_RESTART = int(re.search(r"RestartPreventExitStatus=(\d+)", UNIT)[1])
 RUNTIMES = {"bot.mjs": "node", "bot.py": sys.executable}
 
 
@@ -79,9 +79,8 @@ def children(pid: int) -> list[int]:
     return [int(child) for task in tasks for child in task.read_text().split()]
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("name", RUNTIMES)
-def test_the_life_of_the_bot(name: str, tmp_path: Path) -> None:
+@contextmanager
+def club(name: str, tmp_path: Path) -> Iterator[tuple[Service, Room]]:
     env = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}
     with (
         TestNetwork(command(), env=env) as network,
@@ -89,7 +88,13 @@ def test_the_life_of_the_bot(name: str, tmp_path: Path) -> None:
             "owner", data_dir=tmp_path / "owner", network=network, command=command(), env=env
         ) as node,
     ):
-        service, room = Service(name, tmp_path / "app", network), node.create("club")
+        yield Service(name, tmp_path / "app", network), node.create("club")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", RUNTIMES)
+def test_the_life_of_the_bot(name: str, tmp_path: Path) -> None:
+    with club(name, tmp_path) as (service, room):
         messages = room.messages()
 
         def ping() -> dict[str, str]:
@@ -122,14 +127,49 @@ def test_the_life_of_the_bot(name: str, tmp_path: Path) -> None:
             assert bot.wait() == 0
         assert heard() == {"text": "Back soon"}
 
-        (service.state / "position").unlink()  # As if it had crashed before each saving.
+        (service.state / "position").write_text("")  # As a power cut can leave it.
         with service.started() as bot:
             assert bot.stdout.readline() == "ready\n"
             last = ping()
             assert heard() == last
             room.remove(next(one.person for one in room.people if one.role == "member"))
-            assert bot.wait() == REMOVED
+            assert bot.wait() == NO_RESTART
         assert room.count(where={"text": "pong"}) == 3
 
         with service.started() as bot:
-            assert bot.wait() == REMOVED
+            assert bot.wait() == NO_RESTART
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", RUNTIMES)
+def test_a_refused_bot_is_not_restarted_and_takes_a_new_invitation(name: str, tmp_path: Path) -> None:
+    with club(name, tmp_path) as (service, room):
+        service.invitation.write_text(room.invite())
+        room.withdraw(room.invitations()[0].id)
+        for _ in ("withdrawn", "used"):
+            with service.started() as bot:
+                assert bot.wait() == NO_RESTART
+            service.invitation.write_text(room.invite())
+            with service.started() as bot:
+                assert bot.stdout.readline() == "ready\n"
+                bot.terminate()
+                assert bot.wait() == 0
+            shutil.rmtree(service.state / "profile")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", RUNTIMES)
+def test_a_bot_that_is_removed_while_it_answers_is_not_restarted(name: str, tmp_path: Path) -> None:
+    with club(name, tmp_path) as (service, room):
+        service.invitation.write_text(room.invite())
+        with service.started() as bot:
+            assert bot.stdout.readline() == "ready\n"
+            bot.send_signal(signal.SIGSTOP)  # Its sidecar goes on, so the pings pile up.
+            for _ in range(60):
+                room.send({"text": "ping"})
+            messages = room.messages()
+            bot.send_signal(signal.SIGCONT)
+            while (message := messages.get(PATIENCE_S / 3)).own:
+                pass
+            room.remove(message.person)
+            assert bot.wait() == NO_RESTART
