@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from e2e.hosts import until
 from e2e.kept_files import PICTURE, fetch, kept, share
 from e2e.test_private_topics import PLAINTEXT, history, holds, invite, join
+from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.node.topics.invitation import decode_invitation, encode_invitation
 from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_FOREVER_BYTES, MAX_MESSAGES
 from lab.net import lab, needs_lab
@@ -177,10 +178,28 @@ async def test_a_members_profile_is_refused(line, tmp_path):
 
 
 @pytest.mark.long
+async def test_a_keeper_that_has_lost_its_table_starts_without_enrol(line, tmp_path):
+    async with (
+        keeper(*line, "--enrol", stdin=subprocess.PIPE) as served,
+        node(config=LOOPBACK | {"keepers": [served["ticket"]]}) as a,
+    ):
+        await a.call("group.create", name="club")
+
+        async def has_enrolled():
+            return bool(EnrolledTable(tmp_path / "keeper").read("kept"))
+
+        await until(has_enrolled, "the enrolment")
+    (tmp_path / "keeper/enrolled.sqlite").unlink()
+    async with keeper(*line, stdin=subprocess.PIPE) as again:
+        assert again["endpoint_id"] == served["endpoint_id"]
+
+
+@pytest.mark.long
 async def test_bad_options_are_refused(line):
     assert "no topic to keep" in await refusal(*line)
     for option, size in (("--quota", (1 << 20) - 1), ("--quota", (1 << 40) + 1), ("--total", 0)):
         assert f"{option}: " in await refusal(*line, "--enrol", option, str(size))
+    assert "two decimals" in await refusal(*line, "--enrol", "--quota", "1.500M")
     assert "between 1M and 1T" in await refusal(*line, "--enroll", "--quota", "256")
     line += ["--topic", "lobby"]
     assert "one IPv4" in await refusal(*line, "--bind", "127.0.0.1:0", "--bind", "127.0.0.2:0")

@@ -8,7 +8,7 @@ import pytest
 
 from e2e.groups import create, invite
 from e2e.kept_files import fetch, kept, share
-from kits.operator_kit import app, copy_of, enrolled, meets, open_keeper, rows, stored, unwritable
+from kits.operator_kit import app, copy_of, enrolled, lose_table, meets, open_keeper, rows, stored, unwritable
 from kits.sealing_kit import KEY
 from kukuri_sidecar.node.servers import expiry
 from sim.town.keeper import serve
@@ -136,6 +136,31 @@ async def test_a_new_group_gets_the_given_quota_beside_one_that_keeps_its_own(to
     new = await enrolled(await app(town, operator.served), operator.served)
     quotas = {one: row.quota_bytes for one, row in rows(operator.served).items()}
     assert quotas == {operator.topic: FORMER, new: TENTH - 1}
+
+
+@pytest.mark.parametrize(
+    ("size", "lower", "in_force"),
+    [
+        (TENTH - 1, None, FORMER),
+        (TENTH - 1, TENTH - 1, TENTH - 1),
+        (TENTH, None, TENTH),
+        (None, None, FORMER),
+    ],
+)
+@in_town
+async def test_a_group_whose_row_is_lost_is_guarded_like_the_others(town, size, lower, in_force):
+    operator, is_typo = await Operator("quota").begin(town, FORMER), bool(size and size != in_force)
+    await operator.served.laptop.quit()
+    lose_table(operator.served)
+    operator.served = await serve(operator.served.laptop, quota=size, lower=lower and {"quota": lower})
+    assert (operator.has_photo, operator.is_held) == (True, is_typo)
+    await operator.ada.laptop.start()
+    await meets(operator.ada, operator.topic, operator.served)
+    await operator.ada.laptop.quit()
+    assert rows(operator.served)[operator.topic].quota_bytes == in_force
+    assert (operator.has_photo, operator.is_held) == (in_force == FORMER, is_typo)
+    await operator.restart(size)
+    assert (operator.has_photo, operator.is_held) == (in_force == FORMER, is_typo)
 
 
 @in_town

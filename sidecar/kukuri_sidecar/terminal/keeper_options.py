@@ -13,6 +13,7 @@ from kukuri_sidecar.event_loop import make_runner
 from kukuri_sidecar.node.config.fields import OFF
 from kukuri_sidecar.node.config.file import read_bundle
 from kukuri_sidecar.node.config.layers import Layer
+from kukuri_sidecar.node.servers.enrolled_marks import MARKS_FOLDER
 from kukuri_sidecar.node.servers.keeper import check_overrides, named
 from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.storage.sealed_table import TABLE_FILE
@@ -43,7 +44,8 @@ def run(arguments: argparse.Namespace) -> int:
     except OSError as exc:
         raise UnusableInput(str(exc.strerror)) from None
     folder = Path(profile_path(arguments.data_dir))
-    has_work = given.topics or arguments.enrol or os.path.exists(folder / TABLE_FILE)
+    has_enrolled = any(os.path.exists(folder / one) for one in (TABLE_FILE, MARKS_FOLDER))
+    has_work = given.topics or arguments.enrol or has_enrolled
     if not has_work and given.problems:
         raise UnusableInput(given.problems[0])
     if not has_work and not given.can_change:
@@ -80,7 +82,10 @@ def read_size(text: str, option: str = "--files") -> int:
     plain = unicodedata.normalize("NFKC", text).strip().strip("\"'").lower()
     match = re.fullmatch(r"([0-9]{1,15})(?:[.,]([0-9]{1,2}))? *(?:([kmgt])i?)?b?", plain)
     if match is None:
-        raise UnusableInput(f"{option}: give a size, such as 5G, 1.5G or 500M")
+        raise UnusableInput(
+            f"{option}: give a size, such as 5G, 1.5G or 500M, with at most two decimals and no thousands "
+            "separator"
+        )
     size = int(float(f"{match[1]}.{match[2] or 0}") * 1024 ** " kmgt".index(match[3] or " "))
     if 0 < size < LEAST_FILES_BYTES or size > MOST_FILES_BYTES:
         bounds = "1M and 1T" if option.endswith("-quota") else "1K and 1024T"

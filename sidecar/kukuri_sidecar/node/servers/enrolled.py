@@ -90,7 +90,7 @@ class Enrolled:
         ``quota_of`` gets a saved group and its former quota, and returns the one in force.
         """
         entries = await self._call(self._register.read)
-        self.unclaimed = await self._call(find_unclaimed, self._folder, entries)
+        self.unclaimed = await self._call(find_unclaimed, self._folder, entries, quota_of)
         standings = {one: entry.standing for one, entry in entries.items()}
         for group_id, standing in standings.items():
             row, claim = entries[group_id].row, entries[group_id].claim
@@ -286,7 +286,7 @@ class Enrolled:
             return self._refuse("wrong-key", _named([group_id]))
         if not self._resumed.is_set():
             return self._refuse("starting")
-        connection, quota_bytes = node.peers.connection(peer), unclaimed.quota_bytes(self._terms.quota_bytes)
+        connection, quota_bytes = node.peers.connection(peer), unclaimed.quota_bytes
         network = network_of(connection) if connection else None
         row = Row(group_id, offer.access_key, peer, network, quota_bytes, node.context.wall_ms(), "kept")
         with self._change(group_id):

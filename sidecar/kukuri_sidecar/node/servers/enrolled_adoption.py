@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from hmac import compare_digest
 from pathlib import Path
 from typing import NamedTuple
@@ -21,6 +21,7 @@ class Unclaimed(NamedTuple):
 
     mark: Mark
     sizes: Sizes
+    quota_bytes: int  # The one that it gets when it is adopted.
 
     @property
     def size_bytes(self) -> int:
@@ -31,20 +32,28 @@ class Unclaimed(NamedTuple):
         """The stored log may be too old to tell who is a member, and the right key does no harm."""
         return compare_digest(hash_key(offer.group_id, offer.access_key), self.mark.key_hash)
 
-    def quota_bytes(self, wished: int | None) -> int:
-        """Return a quota that cuts nothing. The mark's may be too low if 0.8.0 has raised it since."""
-        history, state, files = self.sizes.amounts
-        stored: int = max(history * HISTORY_PART, state * STATE_PART, files * FILES_PART)
-        return max(self.mark.quota_bytes, wished or 0, stored)
 
+def find_unclaimed(
+    folder: Path, entries: Mapping[TopicId, Entry], quota_of: Callable[[TopicId, int], int]
+) -> dict[TopicId, Unclaimed]:
+    """Return those that have data. It blocks, and raises StorageError.
 
-def find_unclaimed(folder: Path, entries: Mapping[TopicId, Entry]) -> dict[TopicId, Unclaimed]:
-    """Return those that have data. It blocks, and raises StorageError."""
+    ``quota_of`` gets a group and its former quota, and returns the one in force.
+    """
     marks = {one: entry.claim for one, entry in entries.items() if entry.standing == "unclaimed"}
     try:
         sizes = measure(folder)[0] if marks else {}
         return {
-            one: Unclaimed(mark, sizes[one]) for one, mark in marks.items() if mark and is_stored(folder, one)
+            one: Unclaimed(mark, sizes[one], quota_of(one, _former_quota(mark, sizes[one])))
+            for one, mark in marks.items()
+            if mark and is_stored(folder, one)
         }
     except OSError as exc:
         raise StorageError(f"cannot list the folder: {exc.strerror}", operation="read") from exc
+
+
+def _former_quota(mark: Mark, sizes: Sizes) -> int:
+    """Return a quota that cuts nothing. The mark's may be too low if 0.8.0 has raised it since."""
+    history, state, files = sizes.amounts
+    stored: int = max(history * HISTORY_PART, state * STATE_PART, files * FILES_PART)
+    return max(mark.quota_bytes, stored)

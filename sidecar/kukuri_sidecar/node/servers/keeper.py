@@ -210,7 +210,7 @@ class Keeper:
         return [*self._held_back().values(), *(self._guard.warnings if self._guard else ())]
 
     def _held_back(self) -> dict[str, str]:
-        return self._guard.problems(self._enrolled.rows) if self._guard and self._enrolled else {}
+        return self._guard.problems(self._enrolled_ids()) if self._guard else {}
 
     def figures(self) -> Figures:
         """Return the metrics for ``--status``."""

@@ -3,7 +3,7 @@
 REASONS = {
     "closed": "this keeper takes no new groups; to take them, start it with --enrol",
     "starting": "no new group is taken until the saved ones are open; the app will ask again",
-    "deleted": "a group that you deleted was offered again; `rooms --allow` lets it return",
+    "deleted": "a group that you deleted or banned was offered again; `rooms --allow` lets it return",
     "total": "no new groups are taken, as 80 % of --total or of the disk is used; raise --total, free some "
     "space, or delete groups",
     "max-topics": "no new groups are taken, as all places are used; raise --max-topics, delete groups, or "

@@ -2,8 +2,8 @@
 
 - A value below a tenth of the former one applies only if the operator repeats it with ``--lower-<option>``.
 - Only a value in force is saved, so a typo is held back at every start.
-- Each group's quota is in its row. The other two values are in the names of empty files, which take no block
-  on a full disk. A copy that is laid over the folder can add a name, so the highest one counts.
+- Each group's quota is in its row and its mark. The other two values are in the names of empty files, which
+  take no block on a full disk. A copy that is laid over the folder can add a name, so the highest one counts.
 """
 
 from __future__ import annotations
