@@ -3648,8 +3648,8 @@ export interface TopicUnfollowParams {
 export interface TopicUnfollowResult {
   /** false: the cursor was unknown, or had already ended. */
   was_open: boolean;
-  /** Always true. Sidecars without the event `topic.caught_up` lack this field. Default: true. */
-  tells_caught_up?: boolean;
+  /** Always true. Sidecars without the event `topic.caught_up` lack this field. */
+  tells_caught_up: boolean;
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */

@@ -58,7 +58,7 @@ class Topics:
         settings = TopicSettings(request.topic_id, request.name, request.mode or "auto", 4096)
         return Joined(settings, TopicState.JOINED, 4057, created, None, False)
 
-    async def leave(self, topic_id: TopicId, *, forget: bool = True) -> SimpleNamespace:
+    async def leave(self, topic_id: TopicId, *, forget: bool = True, on_unjoined: object) -> SimpleNamespace:
         if self.joined.pop(topic_id, None) is None:
             raise errors.UnknownTopic("this topic is not joined")
         self.emit(TopicStateEvent(topic_id.hex(), "left", 0, None, None))

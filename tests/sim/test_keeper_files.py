@@ -253,7 +253,7 @@ async def test_the_metrics_and_rooms_show_the_wanted_files(town, capsys):
     assert b"\nkukuri_keeper_files_wanted 2\n" in reply.body
 
     def listed(*, as_json):
-        unused = dict.fromkeys(("invitations", "banned", "allow", "delete", "storage_key"))
+        unused = dict.fromkeys(("invitations", "banned", "ban", "allow", "delete", "storage_key"))
         assert rooms.run(SimpleNamespace(data_dir=str(box._profile), json=as_json, **unused)) == 0
         return capsys.readouterr().out
 
@@ -283,7 +283,7 @@ async def test_a_keeper_that_cannot_use_its_index_does_not_say_that_it_wants_not
         served = (await serve(box, enrol=True))._keeper
         await sleep(10)
         assert ("files_wanted" in served.figures(), "storage" in served.problems()) == (False, True)
-        unused = dict.fromkeys(("invitations", "banned", "allow", "delete", "storage_key"))
+        unused = dict.fromkeys(("invitations", "banned", "ban", "allow", "delete", "storage_key"))
         rooms.run(SimpleNamespace(data_dir=str(box._profile), json=True, **unused))
         assert [one["files_wanted"] for one in json.loads(capsys.readouterr().out)["rooms"]] == [None]
 

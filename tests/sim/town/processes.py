@@ -151,6 +151,9 @@ class Spawned(Process):
     def on_end(self, action):
         self._on_end = action
 
+    def on_grace(self, action):
+        """No signal reaches a simulated process."""
+
     def end(self, reason):
         if self.reason is None:
             self.reason = reason

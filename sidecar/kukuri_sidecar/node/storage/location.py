@@ -52,7 +52,7 @@ def naming(folder: Path, *, is_default: bool) -> Iterator[None]:
             advice = (
                 f"The default folder is {_shown(folder)}: make it writable, or pass another as `data_dir`"
             )
-        raise StorageError(f"{exc.message}. {advice}", **exc.details) from exc.__cause__
+        raise StorageError(f"{exc.message}. {advice}", operation="open") from exc.__cause__
 
 
 def folder_name(client_name: str) -> str:

@@ -66,7 +66,7 @@ class TopicUnfollowResult(Result):
     was_open: Annotated[bool, Meta(description="false: the cursor was unknown, or had already ended.")]
     tells_caught_up: Annotated[
         bool, Meta(description="Always true. Sidecars without the event `topic.caught_up` lack this field.")
-    ] = True
+    ]
 
 
 @rpc("topic.follow", errors=(UnknownTopic, ModeMismatch))
@@ -85,7 +85,9 @@ def topic_follow(call: Call, params: TopicFollowParams) -> TopicFollowResult:
 @rpc("topic.unfollow")
 def topic_unfollow(call: Call, params: TopicUnfollowParams) -> TopicUnfollowResult:
     """End a cursor. Events that were queued before still arrive."""
-    return TopicUnfollowResult(call.server.node.history.following.unfollow(params.cursor))
+    return TopicUnfollowResult(
+        call.server.node.history.following.unfollow(params.cursor), tells_caught_up=True
+    )
 
 
 def follow(call: Call, topic: Topic, params: FollowParams) -> TopicFollowResult:
