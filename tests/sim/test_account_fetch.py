@@ -222,3 +222,18 @@ async def test_a_fetch_may_follow_the_join_at_once(town):
     old, new, topic, _ = await diary(town)
     await new.call("account.join", secret=(await old.call("account.link"))["link"])
     await fetch(new, old, topic)
+
+
+@in_town
+async def test_a_group_that_the_old_computer_has_just_left_is_not_incomplete(town):
+    old, new, topic, _ = await diary(town)
+    await link(old, new)
+    await fetch(new, old, topic)
+    with pytest.MonkeyPatch.context() as patch:  # The group's log is faster than the report in the account.
+        patch.setattr(old.sidecar.node.accounts.current, "_work", lambda: sleep(0))
+        await old.call("topic.leave", topic_id=topic)
+        fetching = create_task(new.call("account.fetch", endpoint_id=old.id))
+        await sleep(3)
+    old.sidecar.node.accounts.current.wake()
+    result = await fetching
+    assert (result["fetched"], result["incomplete"], result["notes"]) == ([], [], [])

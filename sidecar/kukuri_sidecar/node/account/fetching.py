@@ -133,6 +133,11 @@ class Fetch:
                 for room in rooms:
                     tasks.start_soon(self._try, TopicId(room))
         await work()
+        # The device's report that it has left a group can arrive after that group's log has shown it.
+        its = self._completeness.rooms_of(self._device)
+        self._reasons = {
+            room: why for room, why in self._reasons.items() if why is not OUTSIDE or room in its
+        }
         names: dict[Note, dict[str, str | None]] = {}
         for one in self._rules().status().rooms:
             lacks_key = one.topic_id in self._reasons and self._completeness.lacks_key(one, self._device)
@@ -166,7 +171,9 @@ class Fetch:
         if report and report.state == "left" and room not in self._driver.groups():
             raise _Incomplete(LEFT)
         with anyio.move_on_after(PATIENCE_S):
-            while not self._completeness.shares(room, self._device):  # noqa: ASYNC110
+            while not self._completeness.shares(room, self._device):
+                if room not in self._completeness.rooms_of(self._device):
+                    break
                 await anyio.sleep(POLL_S)
         if not self._completeness.shares(room, self._device):
             raise _Incomplete(OUTSIDE)
