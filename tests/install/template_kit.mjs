@@ -14,8 +14,8 @@ const MOST_TABS = 80;
 export const [WIDE, NARROW] = [{ width: 960, height: 700 }, { width: 360, height: 640 }];
 
 /** Runs `story` with `open(profile)`, which gives a `Tab`, and `nodeOf(profile)`. `name` begins the names of its screenshots. */
-export async function withApp({ name, viewport = WIDE, onlyKeys = false }, story) {
-  const server = await createServer({ mode: "test", logLevel: "warn", server: { host: "127.0.0.1", port: 0 } });
+export async function withApp({ name, viewport = WIDE, onlyKeys = false, mode = "test" }, story) {
+  const server = await createServer({ mode, logLevel: "warn", server: { host: "127.0.0.1", port: 0 } });
   const browser = await startBrowser();
   async function open(profile) {
     const page = await browser.newPage();

@@ -21,7 +21,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     folder = tmp_path_factory.mktemp("template") / "my-app"
     subprocess.run(["make", "-s", "new", f"DIR={folder}", f"FROZEN={BINARY.parent}"], cwd=ROOT, check=True)
     # The scripts import the project's own Vite.
-    for name in ("template_kit.mjs", "admin_page.mjs", "using_page.mjs"):
+    for name in ("template_kit.mjs", "admin_page.mjs", "using_page.mjs", "unsaved_page.mjs"):
         shutil.copy(Path(__file__).with_name(name), folder)
     yield folder
     shutil.rmtree(folder)
@@ -39,3 +39,8 @@ def test_an_admin_runs_a_group(project: Path, way: str) -> None:
 
 def test_the_page_takes_everyday_input(project: Path) -> None:
     run(project, "using_page.mjs")
+
+
+def test_the_page_says_when_nothing_can_be_saved(project: Path, tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+    run(project, "unsaved_page.mjs")
