@@ -13,6 +13,7 @@ from kukuri_sidecar.node.topics.invitation import decode_invitation
 from lab.internet import NETWORK, internet
 from lab.net import lab, needs_lab
 from lab.wire import inside
+from peers.serve import serving
 from peers.sidecar import node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.net, needs_lab]
@@ -40,7 +41,12 @@ async def count_packets(host, counts):
 async def test_only_the_relay_mode_hides_a_move_from_the_removed(tmp_path, mode):
     counts = Counter()
     async with AsyncExitStack() as stack:
-        net, config = await stack.enter_async_context(internet(rtt_s=0.01, nodes=20, has_pkarr=True))
+        net, config = await stack.enter_async_context(internet(rtt_s=0.01, nodes=20))
+        records = net.host()
+        await stack.enter_async_context(
+            serving("pkarr-relay", "--bind", f"{records.address}:80", prefix=records.prefix)
+        )
+        config |= {"pkarr": {"relays": [f"http://{records.address}/"]}}
         config |= {"enable_dht": True, "enable_pkarr": True, "net": {"port_mapping": False}}
         # Eve's router lets every sender in, so that her card sees what comes to her ports.
         old_home, new_home, den = net.host(nat="home"), net.host(nat="home"), net.host(nat="cone")
