@@ -42,6 +42,7 @@ class OperatorLife(Life):
         self.users = [User(name, await self._new_computer()) for name in ("Ada", "Ben", "Cem")]
         self.ada, self.author, self.reader = self.users
         self.texts, self.files = [], []  # What the apps have promised since the last bad day.
+        self.last_day = None
         await self._found_group()
 
     async def live(self, days):
@@ -50,6 +51,7 @@ class OperatorLife(Life):
             self.note(day, keeper.name)
             await getattr(self, day)(keeper)
             await self._read(self.groups)
+            self.last_day = day
             self.author, self.reader, self.texts, self.files = self.reader, self.author, [], []
 
     # --- the bad days --------------------------------------------------------------------------------------
@@ -89,6 +91,10 @@ class OperatorLife(Life):
         await self._author_returns()
 
     async def lost_table(self, keeper):
+        """A member offers a group only to a keeper that its log lists, so the reader has heard of a move."""
+        if self.last_day in ("replaced", "replaced_in_haste"):
+            await self._alone(self.reader)
+            await sleep(60)
         await self._write()
         await self._stop(keeper)
         lose_table(keeper)
