@@ -1,5 +1,12 @@
 # Benchmarks. docs/performance.md has their figures.
 
+# The budgets apply to the build that users get. Without conda, that of `make binary` stands in, and the benchmark says so.
+OWN_PLATFORM := $(if $(filter aarch64,$(shell uname -m)),linux-aarch64,linux-64)
+HAS_CONDA := $(shell command -v micromamba || command -v mamba || command -v conda)
+SHIPPED_BINARY := dist/$(OWN_PLATFORM)/kukuri-sidecar/kukuri-sidecar
+BUDGETED := $(if $(HAS_CONDA),$(SHIPPED_BINARY),$(BINARY))
+BUDGETED_BUILD := $(if $(filter --binary --binary=% --source --from,$(ARGS)),,$(if $(HAS_CONDA),dist/$(OWN_PLATFORM)/start,$(BINARY)))
+
 ##@ Benchmarks of the program and its clients
 bench-rpc: $(CAN_TEST) $(BINARY) ## [ARGS=--anchor]: start-up, memory, round trips and exit times of the frozen binary beside their targets
 	$(PY) tests/bench/rpc.py $(BINARY) $(ARGS)
@@ -62,9 +69,9 @@ bench-requests: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS
 bench-account: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--groups 50"]: linking and removing a device of an account, with friends and a keeper on 0.5.0
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/account.py $(ARGS)
 
-bench-sixty: $(CAN_TEST) ## [ARGS="--sizes small --only start search --without-release"]: 60 groups after three years: start, first screen, search, backup and memory, beside the last release
+bench-sixty: $(CAN_TEST) $(BUDGETED_BUILD) ## [ARGS="--sizes small --only start search --without-release"]: 60 groups after three years: start, first screen, search, backup and memory, beside the last release
 	@build/need.sh programs
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/sixty.py $(ARGS)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/sixty.py --binary $(BUDGETED) $(ARGS)
 
 bench-groups: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--devices 200 --turns 0"]: opening a group and removing a member as it grows; messages beside a private topic (4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/groups.py $(ARGS)
@@ -73,10 +80,13 @@ bench-presence: $(CAN_TEST) $(BINARY) ## [ARGS="--count 50"]: member lists, thei
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)
 
 ##@ Benchmarks of the program and its clients
-bench-check: $(CAN_PLOT) $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (20 minutes; needs cargo)
+bench-check: $(CAN_PLOT) $(BUDGETED_BUILD) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (20 minutes; needs cargo)
 	@build/need.sh node
 	@tests/peers/build_rust_peers.sh --release
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py $(ARGS)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py --binary $(BUDGETED) $(ARGS)
+
+bench-peaks: $(CAN_TEST) $(BUDGETED_BUILD) ## [ARGS="--only history connected --binary FILE --release"]: only the peaks of memory of bench-check, with an https relay
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/peaks.py --binary $(BUDGETED) $(ARGS)
 
 bench-released: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 9 --only hub"]: start, memory, idle, stream and hub in turns with the released commit
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/beside_release.py $(ARGS)
@@ -136,10 +146,10 @@ tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/pac
 bench-many: $(CAN_TEST) $(BINARY) ## [ARGS="--count 50 --rate 10"]: delivery times among sidecars that are 15 ms apart (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/many.py $(ARGS)
 
-soak: $(CAN_TEST) $(BINARY) ## [MINUTES=60] [RATE=1000] [ARGS="--talkers 2"]: memory of a sidecar with 50 peers, some of which keep talking (root)
+soak: $(CAN_TEST) $(if $(SHIPPED),dist/$(OWN_PLATFORM)/start,$(BINARY)) ## [MINUTES=60] [RATE=1000] [SHIPPED=1] [ARGS="--talkers 2"]: memory of a sidecar with 50 peers, some of which keep talking (root)
 	@build/need.sh cargo
 	@tests/peers/build_rust_peers.sh --release
-	@KUKURI_RUST_PEER="$(CARGO_TARGET_DIR)/release/iroh-peer" PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py --minutes $(or $(MINUTES),60) --rate $(or $(RATE),1000) $(ARGS)
+	@$(if $(SHIPPED),KUKURI_SIDECAR_BIN="$(CURDIR)/$(SHIPPED_BINARY)") KUKURI_RUST_PEER="$(CARGO_TARGET_DIR)/release/iroh-peer" PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py --minutes $(or $(MINUTES),60) --rate $(or $(RATE),1000) $(ARGS)
 
 bench-loss: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 5"]: 1,000 messages a second over lines that lose packets, beside native Rust nodes (root)
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"

@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+import builds
 import compare
 import page
 from budgets import Verdict, judge, load
@@ -31,7 +32,9 @@ def main() -> int:
     add = parser.add_argument
     add("--only", nargs="+", choices=PARTS, default=list(PARTS))
     add("--quick", action="store_true", help="few repetitions: does the bench itself work?")
-    add("--binary", type=Path, default=compare.BINARY, help="the frozen program")
+    add(
+        "--binary", type=Path, default=compare.BINARY, help="the frozen program; make names the shipped build"
+    )
     add("--out", type=Path, metavar="FILE", help="where the figures go; default: .cache/bench/")
     add("--from", nargs="+", type=Path, dest="kept", metavar="FILE", help="judge kept figures; the last wins")
     add(
@@ -67,7 +70,7 @@ def main() -> int:
 def run(parts: Sequence[str], binary: Path, is_quick: bool, out: Path) -> dict[str, Any]:
     """Measure the parts; one that breaks does not cost the figures of the others."""
     result: dict[str, Any] = {"machine": compare.machine(), "is_quick": is_quick, "parts": {}, "figures": {}}
-    print(result["machine"], f"figures go to {out}", sep="\n", flush=True)
+    print(result["machine"], builds.described(binary), f"figures go to {out}", sep="\n", flush=True)
     out.parent.mkdir(parents=True, exist_ok=True)
     for part in parts:
         began, stolen = time.monotonic(), stolen_s()

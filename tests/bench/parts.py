@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import platform
 import shutil
 import subprocess
 import sys
@@ -12,6 +11,7 @@ from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 
+import builds
 import compare
 from budgets import reference_row
 from footprint import folder_size, idle
@@ -22,18 +22,28 @@ from starts import evict, resident, time_start, warm_starts
 # The reference for times; other work needs a new `reference_ms` in budgets.toml.
 # Node's start would not do, because it triples where NODE_EXTRA_CA_CERTS is set.
 _MODULES = "argparse, asyncio, dataclasses, http.client, json, logging, pathlib, ssl"
-REFERENCE = Program(
-    [sys.executable, "-I", "-S", "-u", "-c", f"import {_MODULES}; print(input()); input()"], PING
-)
+_REFERENCE = ["-I", "-S", "-u", "-c", f"import {_MODULES}; print(input()); input()"]
 REFERENCE_STARTS = 3  # after each turn of a part
+TIMING_THE_BINARY = {"start", "hosts", "signed", "idle"}  # The other parts with times run from source.
 Between = Callable[[], None]
+
+
+def _python_of(binary: Path) -> str:
+    """Return the Python that should have frozen a program."""
+    is_shipped = builds.is_shipped(binary) and builds.SHIPPED_PYTHON.exists()
+    return str(builds.SHIPPED_PYTHON) if is_shipped else sys.executable
+
+
+def _reference(part: str, binary: Path) -> Program:
+    return Program([_python_of(binary) if part in TIMING_THE_BINARY else sys.executable, *_REFERENCE], PING)
 
 
 def _start(binary: Path, is_quick: bool, _between: Between) -> Iterator[Row]:
     sidecar = Program([str(binary)], PING)
     evict(binary.parent)  # the state of the page cache changes RSS by up to 4.5 MiB
     yield from resident(sidecar, {})
-    *own, reference = warm_starts(sidecar, {"the reference": REFERENCE}, 3 if is_quick else 21)
+    others = {"the reference": _reference("start", binary)}
+    *own, reference = warm_starts(sidecar, others, 3 if is_quick else 21)
     yield from own
     yield replace(reference, name=reference_row("start"))
     yield from idle(sidecar)
@@ -85,10 +95,11 @@ def measure(part: str, binary: Path, is_quick: bool) -> Iterator[Row]:
     """Yield the part's rows, and the reference's if the part has had it timed between its turns."""
     wall_ms: list[float] = []
     cpu_ms: list[float] = []
+    reference = _reference(part, binary)
 
     def time_reference() -> None:
         for _ in range(REFERENCE_STARTS):
-            time_start(REFERENCE, wall_ms, cpu_ms)
+            time_start(reference, wall_ms, cpu_ms)
 
     yield from PARTS[part](binary, is_quick, time_reference)
     if not wall_ms:
@@ -104,6 +115,7 @@ def missing(parts: Collection[str], binary: Path) -> Iterator[str]:
     needs = [
         ("the frozen program: run make binary", binary.exists(), "start size hosts signed idle sixty"),
         ("unshare, nsenter and ip", all(map(shutil.which, ("unshare", "nsenter", "ip"))), "sixty"),
+        ("openssl, for the relay's certificate", shutil.which("openssl"), "signed sixty"),
         (
             "the native Rust peer: run tests/peers/build_rust_peers.sh --release",
             compare.rust_peer(),
@@ -116,9 +128,13 @@ def missing(parts: Collection[str], binary: Path) -> Iterator[str]:
     ]
     yield from (what for what, found, users in needs if not found and set(users.split()) & set(parts))
     # Builds of Python differ by half in speed, so a slower one as the reference would excuse a slow program.
-    is_timed = binary.exists() and {"start", "hosts", "signed", "idle"} & set(parts)
-    if is_timed and (frozen := _frozen_python(binary)) != platform.python_version():
+    is_timed = binary.exists() and TIMING_THE_BINARY & set(parts)
+    if is_timed and (frozen := _frozen_python(binary)) != _version_of(_python_of(binary)):
         yield f"Python {frozen} as the reference: run the bench with the Python that froze the program"
+
+
+def _version_of(python: str) -> str:
+    return subprocess.check_output([python, "--version"], text=True).split()[1]
 
 
 def _frozen_python(binary: Path) -> str:

@@ -3,10 +3,10 @@
     make bench-signed [ARGS="--seconds 10 --turns 3 --only unsigned signed"]
 
 Each variant is a pair of processes on loopback that carries 1,000 messages of 256 B a second. For times, the
-pairs take short turns. For memory, a new pair runs without a pause, so that caches fill as they do in use.
-`release` is the last release with history. `rust` is a pair of native iroh-gossip nodes that sign and verify
-the same envelope. `rate` searches for the highest signed rate. KUKURI_SIDECAR_BIN selects another program.
-Linux.
+pairs take short turns. For memory, a new pair runs without a pause and with an https relay, as in use.
+`release` is the last release with history, built in the same way. `rust` is a pair of native iroh-gossip
+nodes that sign and verify the same envelope. `rate` searches for the highest signed rate. KUKURI_SIDECAR_BIN
+selects another program. Linux.
 """
 
 import argparse
@@ -18,7 +18,9 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from builds import is_shipped
 from compare import ROOT, machine, rust_peer
+from https_relay import Relay, https_relay
 from rows import Row, median, setback, stolen_s
 from talk import HERE, Run, RustPair, SidecarPair, alternate, exchange
 
@@ -79,16 +81,11 @@ def measure(
     binary, arguments = Path(program[0]), program[1:]
     PROFILES.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=PROFILES) as profiles:
-        with_history = {"mode": "signed", "history": {}}
         pairs: dict[str, SidecarPair | RustPair] = {
-            "unsigned": SidecarPair(binary, HERE, *arguments, join={"mode": "raw"}),
-            "signed": SidecarPair(binary, HERE, *arguments, join={"mode": "signed"}),
-            "history": SidecarPair(binary, HERE, *arguments, join=with_history, profiles=Path(profiles)),
-            "private": SidecarPair(binary, HERE, *arguments, join={"key_hex": os.urandom(32).hex()}),
+            name: _pair(name, program, Path(profiles)) for name in ("unsigned", *WITH_GOALS)
         }
         if "release" in parts:
-            old, *more = released.command(frozen=not arguments, commit=released.LAST)
-            pairs["release"] = SidecarPair(Path(old), HERE, *more, join=with_history, profiles=Path(profiles))
+            pairs["release"] = _pair("history", _release_like(program), Path(profiles))
         if rust := rust_peer():
             pairs["rust"] = RustPair(rust, HERE, "--signed")
         elif "rust" in parts:
@@ -105,8 +102,8 @@ def measure(
                 taking, min(TURNS_PER_START, turns - done), **load, between=between
             ).items():
                 runs[name] += own
-        for name, pair in chosen.items():
-            unbroken = exchange(pair, **load, seconds=seconds) if name in WITH_GOALS else None
+        for name in chosen:
+            unbroken = _unbroken(name, program, seconds) if name in WITH_GOALS else None
             yield from _rows(name, runs, unbroken)
     if "rate" in parts:
         pair = SidecarPair(binary, HERE, *arguments, join={"mode": "signed"}, limits=NO_LIMITS)
@@ -114,6 +111,39 @@ def measure(
         value = f"{rate:,}/s" if rate else f"below {RATE_RESOLUTION}/s"
         aim = f"aim >= {RATE_AIM:,}"
         yield Row("signed: highest rate without loss", value, aim, rate >= RATE_AIM, {"per_s": rate})
+
+
+def peaks(binary: Path, parts: Collection[str], seconds: float) -> Iterator[Row]:
+    """Yield only the rows of peak memory. A run that loses messages has not carried the load, and fails."""
+    for name in (one for one in WITH_GOALS if one in parts):
+        run = _unbroken(name, [str(binary)], seconds)
+        value = f"sender {run.peak_mb[0]:.1f}, receiver {run.peak_mb[1]:.1f}; lost {_losses([run])}"
+        is_kept = max(run.peak_mb) < MAX_RSS_MB and not run.lost
+        yield Row(f"{name}, {RATE:,}/s x {MESSAGE_BYTES} B: peak RSS, MB", value, f"< {MAX_RSS_MB}", is_kept)
+
+
+def _pair(name: str, program: Sequence[str], profiles: Path, relay: Relay | None = None) -> SidecarPair:
+    join = {
+        "unsigned": {"mode": "raw"},
+        "signed": {"mode": "signed"},
+        "history": {"mode": "signed", "history": {}},
+        "private": {"key_hex": os.urandom(32).hex()},
+    }[name]
+    kept_in = profiles if name == "history" else None
+    return SidecarPair(Path(program[0]), HERE, *program[1:], join=join, profiles=kept_in, relay=relay)
+
+
+def _release_like(program: Sequence[str]) -> Sequence[str]:
+    if len(program) > 1:
+        return released.command(commit=released.LAST)
+    return [str(released.binary(released.LAST, is_shipped(Path(program[0]))))]
+
+
+def _unbroken(name: str, program: Sequence[str], seconds: float) -> Run:
+    PROFILES.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=PROFILES) as profiles, https_relay() as relay:
+        pair = _pair(name, program, Path(profiles), relay)
+        return exchange(pair, rate=RATE, size=MESSAGE_BYTES, late_s=LATE_S, seconds=seconds)
 
 
 def highest_rate(carries: Callable[[int], bool]) -> int:

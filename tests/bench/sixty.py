@@ -2,8 +2,9 @@
 
     make bench-sixty [ARGS="--sizes small --only start search --without-release"]
 
-Both run from their sources, as does 0.7.0, which sets the budget of the first screen. A row has the CPU
-seconds since the start, and the peak memory. The frozen program takes a few MB more: see --binary. Linux.
+The last release is built in the same way as ours, and so is 0.7.0, which sets the budget of the first screen.
+A row has the CPU seconds since the start, and the peak memory. The sidecar of a filled profile is connected
+to an https relay. Linux.
 """
 
 from __future__ import annotations
@@ -14,13 +15,16 @@ import hashlib
 import shutil
 import sys
 from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+import builds
 import sixty_growth
 import sixty_uses
 from compare import ROOT, machine
 from host import files
+from https_relay import https_relay
 from rows import Row
 from sixty_hashing import ARGON_MB
 from sixty_host import Cost, Version, own_network
@@ -33,6 +37,7 @@ from peers.launcher import from_source
 MOST_MB = 100
 MOST_START, MOST_NEARLY_EMPTY_START = 3.5, 2.0  # times the CPU time of an empty profile
 MOST_SCREEN = 2 / 3  # of the CPU time of 0.7.0, on the large profile
+RELAY_PORT = 8443  # the same in each run, as the indexed profiles are kept
 PLAIN_USES = {
     "search": sixty_uses.search,
     "folded": sixty_uses.folded,
@@ -53,15 +58,15 @@ def measure(
     versions: Sequence[Version], sizes: Sequence[str], parts: Collection[str], turns: int
 ) -> Iterator[Row]:
     """Yield the rows of the first version. A second one is the last release, and a third is 0.7.0."""
-    with own_network() as prefix:
-        isolated = [one._replace(command=[*prefix, *one.command]) for one in versions]
+    with _isolated(versions) as isolated:
         versions, older = isolated[:2], isolated[2:]
+        alone = [one.without_relay() for one in versions]
         empty = []
         if {"empty", "start"} & set(parts):
-            empty = [sixty_uses.bare_start(one, None, turns) for one in versions]
+            empty = [sixty_uses.bare_start(one, None, turns) for one in alone]
             yield _memory_row("empty: initialize", empty)
         if "empty" in parts:
-            costs = [sixty_uses.bare_start(one, nearly_empty() / "ada", turns) for one in versions]
+            costs = [sixty_uses.bare_start(one, nearly_empty() / "ada", turns) for one in alone]
             yield _memory_row("nearly empty: initialize", costs)
             pairs = [(bare.cpu_s or 0, full.cpu_s or 0) for bare, full in zip(empty, costs, strict=True)]
             yield _as_goal(_start_row("nearly empty", costs, empty, MOST_NEARLY_EMPTY_START), pairs)
@@ -76,10 +81,26 @@ def measure(
                     name = f"{size}: first screen / {one.name}"
                     yield _ratio_row(name, ["CPU"], [_cpu_ratio(*screens)], MOST_SCREEN)
         for name, work, most in (GROWTH[one] for one in GROWTH if one in parts):
-            pairs = [work(one) for one in versions]
+            pairs = [work(one) for one in alone]
             texts = [f"{early:.1f}, {late:.1f} ms" for early, late in pairs]
             row = _ratio_row(name, texts, [late / early for early, late in pairs], most)
             yield _as_goal(row, pairs) if work is sixty_growth.likes else row
+
+
+def peaks(version: Version, size: str, parts: Collection[str]) -> Iterator[Row]:
+    """Yield only the rows of peak memory."""
+    if uses := [one for one in USES if one in parts]:
+        with _isolated([version]) as (isolated,):
+            for use in uses:
+                for name, cost in _use(use, isolated, filled(size), 1).items():
+                    yield _peak_row(size, name, [cost])
+
+
+@contextmanager
+def _isolated(versions: Sequence[Version]) -> Iterator[list[Version]]:
+    """Put the versions into a network of their own, with a relay."""
+    with own_network() as prefix, https_relay(prefix, RELAY_PORT) as relay:
+        yield [one._replace(command=[*prefix, *one.command], relay=relay) for one in versions]
 
 
 def _as_goal(row: Row, pairs: Sequence[tuple[float, float]]) -> Row:
@@ -119,9 +140,13 @@ def _fingerprint(folder: Path) -> str:
 def _rows(size: str, results: list[Costs], empty: list[Cost]) -> Iterator[Row]:
     for name in results[0]:
         costs = [one[name] for one in results]
-        yield _memory_row(f"{size}: {name}", costs, MOST_MB + ARGON_MB * name.startswith("hashing"))
+        yield _peak_row(size, name, costs)
         if name == "initialize":
             yield _start_row(size, costs, empty, MOST_START)
+
+
+def _peak_row(size: str, name: str, costs: list[Cost]) -> Row:
+    return _memory_row(f"{size}: {name}", costs, MOST_MB + ARGON_MB * name.startswith("hashing"))
 
 
 def _memory_row(name: str, costs: list[Cost], most_mb: float = MOST_MB) -> Row:
@@ -156,6 +181,14 @@ def _from_sources(name: str, checkout: Path) -> Version:
     return Version(name, command, checkout / "sidecar")
 
 
+def _release(name: str, commit: str, like: Path | None) -> Version:
+    """Return a release that is frozen like a program, or without one from its sources."""
+    if like is None:
+        return _from_sources(name, released.folder_of(commit))
+    binary = released.binary(commit, builds.is_shipped(like))
+    return Version(name, [str(binary)], binary.parent)
+
+
 def main() -> int:
     """Return 1 if a budget is broken, or a missed goal is a step back."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
@@ -163,14 +196,19 @@ def main() -> int:
     parser.add_argument("--sizes", nargs="+", choices=SIZES, default=["small", "large"])
     parser.add_argument("--turns", type=int, default=3, help="starts, of which the median counts")
     parser.add_argument("--without-release", action="store_true", help="then no missed goal fails")
-    parser.add_argument("--binary", type=Path, help="a frozen program to measure instead of our sources")
+    parser.add_argument("--binary", type=Path, help="a frozen program; make names the shipped build")
+    parser.add_argument(
+        "--source", action="store_const", const=None, dest="binary", help="the sources instead"
+    )
     arguments = parser.parse_args()
     binary = arguments.binary and arguments.binary.resolve()
     versions = [Version("frozen", [str(binary)], binary.parent) if binary else _from_sources("ours", ROOT)]
     if not arguments.without_release:
-        for name, commit in (released.LAST_VERSION, released.LAST), ("0.7.0", released.NINTH):
-            versions.append(_from_sources(name, released.folder_of(commit)))
-    print(machine(), Row("", _beside([one.name for one in versions[:2]]), "goal"), sep="\n", flush=True)
+        versions.append(_release(released.LAST_VERSION, released.LAST, binary))
+        if "large" in arguments.sizes and "start" in arguments.only:
+            versions.append(_release("0.7.0", released.NINTH, binary))
+    print(machine(), builds.described(binary) if binary else "from source", sep="\n")
+    print(Row("", _beside([one.name for one in versions[:2]]), "goal"), flush=True)
     fails = False
     for row in measure(versions, arguments.sizes, arguments.only, arguments.turns):
         print(row, flush=True)

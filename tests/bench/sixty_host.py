@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from host import Host, Program, cpu_seconds, memory, peak_rss_mb, request
+from https_relay import Relay
 
 from peers.sidecar import LOOPBACK, Json
 
@@ -19,11 +20,19 @@ QUIET_S, QUIET_SHARE = 1.0, 0.25
 
 
 class Version(NamedTuple):
-    """A sidecar's command, and the folder with its code."""
+    """A sidecar's command, the folder with its code, and the relay to which it connects."""
 
     name: str
     command: Sequence[str]
     folder: Path
+    relay: Relay | None = None
+
+    def config(self) -> Json:
+        return LOOPBACK | {"relay": {"urls": [self.relay.url] if self.relay else []}}
+
+    def without_relay(self) -> Version:
+        """Return it for comparing CPU times, to which connecting would add the same for every profile."""
+        return self._replace(relay=None)
 
 
 class Cost(NamedTuple):
@@ -52,7 +61,9 @@ class Sidecar(Host):
     """A running sidecar. Its events are read and dropped."""
 
     def __init__(self, version: Version, *arguments: str) -> None:
-        super().__init__(Program([*version.command, *arguments], b""))
+        trusting = version.relay.trusting if version.relay else ()
+        super().__init__(Program([*trusting, *version.command, *arguments], b""))
+        self._version = version
         self._last_id = 0
         self.messages = 0  # So many have come from cursors.
 
@@ -61,7 +72,15 @@ class Sidecar(Host):
 
     def initialize(self, profile: Path, storage_key: bytes | None = None) -> Json:
         sealed = {"storage_key_hex": storage_key.hex()} if storage_key else {}
-        return self.ask("initialize", api_version=1, data_dir=str(profile), config=LOOPBACK, **sealed)
+        config = self._version.config()
+        answer = self.ask("initialize", api_version=1, data_dir=str(profile), config=config, **sealed)
+        self.require_relay()
+        return answer
+
+    def require_relay(self) -> None:
+        """Raise RuntimeError if its version has a relay, and it is not connected to that."""
+        if self._version.relay:
+            self._version.relay.require_home(lambda: self.ask("node.info"))
 
     def ask(self, method: str, **params: Any) -> Json:
         return self.ask_all([(method, params)])[0]

@@ -17,7 +17,7 @@ from sixty_hashing import peaks, watched
 from sixty_host import Cost, Sidecar, Version, address_in, require
 from sixty_profiles import CACHE, RARE_WORD
 
-from peers.sidecar import LOOPBACK, Json
+from peers.sidecar import Json
 
 Costs = dict[str, Cost]  # by row
 EVENTS = ["topic.member", "topic.entry", "topic.synced", "topic.syncing", "topic.marked", "topic.state"]
@@ -40,6 +40,7 @@ def started(version: Version, profile: Path, groups: int = GROUPS) -> Iterator[S
         require(answer["restored_topics"] >= groups, f"{groups} groups, not {answer}")
         require(not answer["warnings"], f"no warnings, not {answer['warnings']}")
         yield ada
+        ada.require_relay()
 
 
 @contextmanager
@@ -127,6 +128,12 @@ def bare_start(version: Version, profile: Path | None, turns: int) -> Cost:
 
 
 def start(version: Version, profile: Path, turns: int) -> Costs:
+    """Take the CPU times without the relay, and the memory with it."""
+    timed, weighed = _start(version.without_relay(), profile, turns), _start(version, profile, turns)
+    return {name: Cost(timed[name].cpu_s, weighed[name].mb) for name in timed}
+
+
+def _start(version: Version, profile: Path, turns: int) -> Costs:
     starts, screens = [], []
     for _ in range(turns):
         with on_a_copy(version, profile) as ada:
@@ -188,7 +195,7 @@ def backup(version: Version, profile: Path) -> Costs:
 def connected(version: Version, profile: Path, others: Path) -> Costs:
     """Meet the phone and the keeper, whose profiles are in ``others``."""
     with scratch() as folder:
-        (config := folder / "config.json").write_text(json.dumps(LOOPBACK))
+        (config := folder / "config.json").write_text(json.dumps(version.config()))
         options = ["--data-dir", str(shutil.copytree(others / "keeper", folder / "keeper"))]
         options += ["--invitations", str(others / "invitations"), "--config", str(config)]
         with Sidecar(version, "serve", "keeper", *options) as keeper, Sidecar(version) as phone:

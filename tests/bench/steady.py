@@ -1,7 +1,7 @@
 """Cost of a long-running sidecar: CPU, wake-ups and memory, idle or under load. Needs root, Linux.
 
     make bench-idle [ARGS="--peers 50 --topics 10 --minutes 2"]
-    make soak MINUTES=60 [RATE=1000]
+    make soak MINUTES=60 [RATE=1000] [SHIPPED=1]
 
 The frozen binary has every discovery source enabled, each with a server that answers. Its peers are nodes of
 the same code in one other process, each with its own address. Under load, Rust nodes replace some of them: in

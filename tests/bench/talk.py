@@ -15,10 +15,12 @@ import time
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
 from host import Host, Program, cpu_seconds, peak_rss_mb, request, tree
+from https_relay import Relay
 from rows import quantile
 
 TOPIC = os.urandom(32).hex()  # a topic that no other process on this machine uses
@@ -55,6 +57,7 @@ class SidecarPair:
     """Two sidecars in one topic.
 
     `join` has further params of `topic.join`. With `profiles` each start makes new profiles in that folder.
+    With `relay` both are connected to that, although their messages go directly.
     """
 
     def __init__(
@@ -65,11 +68,13 @@ class SidecarPair:
         join: dict[str, Any] | None = None,
         limits: dict[str, int] | None = None,
         profiles: Path | None = None,
+        relay: Relay | None = None,
     ) -> None:
         self._join = {**({} if "key_hex" in (join or {}) else {"topic_id": TOPIC}), **(join or {})}
         self._limits = limits or {}
         self._profiles = profiles
-        self._command = [str(binary), *arguments]
+        self._relay = relay
+        self._command = [*(relay.trusting if relay else ()), str(binary), *arguments]
         self._homes = homes
 
     def start(self) -> tuple[Host, Host]:
@@ -81,7 +86,7 @@ class SidecarPair:
                 "dht": {"bootstrap_nodes": []},
                 "dns": {"origins": []},
                 "pkarr": {"relays": []},
-                "relay": {"urls": []},
+                "relay": {"urls": [self._relay.url] if self._relay else []},
                 "enable_local": False,
                 "limits": self._limits,
             }
@@ -89,12 +94,19 @@ class SidecarPair:
                 {"data_dir": tempfile.mkdtemp(dir=self._profiles)} if self._profiles else {"ephemeral": True}
             )
             answered(host, request("initialize", {"api_version": 1, "config": config, **profile}))
+        self.require_relay(first, second)
         info = answered(first, request("node.info"))["result"]
         address = f"{info['endpoint_id']}@{info['addresses'][0]['address']}"
         answered(second, request("events.subscribe"))
         second.write(request("topic.join", {**self.joins(first), "bootstrap": [address]}))
         _read_until(second, b'"state":"joined"')
         return first, second
+
+    def require_relay(self, *hosts: Host) -> None:
+        """Raise RuntimeError if the pair has a relay, and a sidecar is not connected to it."""
+        if self._relay:
+            for host in hosts:
+                self._relay.require_home(partial(_node_info, host))
 
     def joins(self, first: Host) -> dict[str, Any]:
         """Put the first sidecar into the topic, and return how the second joins."""
@@ -176,7 +188,10 @@ def exchange(
     first, second = pair.start()
     with first, second:
         time.sleep(LOADED_S)
-        return _carry(pair, first, second, rate, size, seconds, late_s, spent)
+        run = _carry(pair, first, second, rate, size, seconds, late_s, spent)
+        if isinstance(pair, SidecarPair):
+            pair.require_relay(first, second)
+        return run
 
 
 def alternate(
@@ -286,6 +301,11 @@ def answered(host: Host, line: bytes) -> Any:
     if "error" in answer:
         raise RuntimeError(f"{line!r} was answered by {answer!r}")
     return answer
+
+
+def _node_info(host: Host) -> Any:
+    host.write(request("node.info", request_id=0))  # Answers to publishes, which count from 1, may be unread.
+    return json.loads(_read_until(host, b'"id":0'))["result"]
 
 
 def _read_until(host: Host, part: bytes) -> bytes:

@@ -2,12 +2,13 @@
 
     async with released.node() as old: ...                # the first release
     async with released.node(commit=released.SECOND) as old: ...
-    PYTHONPATH=tests python -m peers.released [--frozen] [--last]  # only builds, and prints their commands
+    PYTHONPATH=tests python -m peers.released [--frozen | --shipped] [--last]  # builds, prints commands
 
 The first use needs the package index.
 """
 
 import os
+import platform
 import re
 import shlex
 import subprocess
@@ -63,10 +64,39 @@ def command(frozen: bool = False, commit: str = FIRST) -> tuple[str, ...]:
         if not folder.exists():
             _unpack(commit, folder)
         if frozen:
-            make = ["make", "--silent", "binary"]
-            subprocess.run(make, cwd=folder, env=os.environ | {"MAKEFLAGS": ""}, stdout=2, check=True)
+            _make(folder, "binary")
             return (str(folder / BINARY.relative_to(ROOT)),)
     return ("env", f"PYTHONPATH={python_path(folder)}", *from_source())
+
+
+def binary(commit: str, is_shipped: bool) -> Path:
+    """Return a release's frozen program: as `make portable` builds it (needs conda), or as `make binary`."""
+    if not is_shipped:
+        return Path(command(True, commit)[0])
+    folder, system = folder_of(commit), "linux-aarch64" if platform.machine() == "aarch64" else "linux-64"
+    ours, theirs = (one / ".cache" / "python" / system for one in (ROOT, folder))
+    with locked(CACHE / "lock"):
+        # A shared Python follows our lock file, so the link holds only while it has the release's packages.
+        if theirs.is_symlink():
+            theirs.unlink()
+        if not theirs.exists() and _can_freeze(ours, folder):
+            theirs.parent.mkdir(parents=True, exist_ok=True)
+            theirs.symlink_to(ours.resolve())
+        _make(folder, f"dist/{system}/start")
+    return folder / "dist" / system / "kukuri-sidecar" / "kukuri-sidecar"
+
+
+def _can_freeze(python: Path, folder: Path) -> bool:
+    """Tell whether a Python of build/python_for.sh has just the packages that a release asks for."""
+    if not (python / "run").exists():
+        return False
+    script = [sys.executable, "build/frozen_requirements.py", "linux"]
+    return subprocess.check_output(script, cwd=folder) == (python / "requirements.txt").read_bytes()
+
+
+def _make(folder: Path, target: str) -> None:
+    make = ["make", "--silent", target]
+    subprocess.run(make, cwd=folder, env=os.environ | {"MAKEFLAGS": ""}, stdout=2, check=True)
 
 
 def python_path(folder: Path) -> str:
@@ -120,4 +150,5 @@ def _unpack(commit: str, folder: Path) -> None:
 
 if __name__ == "__main__":
     for one in [LAST] if "--last" in sys.argv else ALL:
-        print(shlex.join(command("--frozen" in sys.argv, one)))
+        line = [str(binary(one, True))] if "--shipped" in sys.argv else command("--frozen" in sys.argv, one)
+        print(shlex.join(line))
