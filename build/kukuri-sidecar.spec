@@ -8,6 +8,7 @@ from pathlib import Path
 import PyInstaller
 
 sys.path[:0] = [SPECPATH, os.path.join(SPECPATH, "..", "sidecar")]
+import docstrings
 import sbom
 import version_info
 from kukuri_sidecar import __version__
@@ -60,7 +61,7 @@ papers = sbom.collect(
 analysis.datas += [(os.path.join(folder, os.path.basename(file)), file, "DATA") for file, folder in papers]
 
 program = EXE(
-    PYZ(analysis.pure),
+    PYZ(docstrings.left_out(analysis.pure, Path(workpath, "bytecode"))),
     analysis.scripts,
     *([analysis.binaries, analysis.datas] if ONE_FILE else []),
     [("X utf8", None, "OPTION")],  # UTF-8, independent of the code page of Windows and the locale

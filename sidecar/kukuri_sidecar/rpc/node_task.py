@@ -41,10 +41,10 @@ def load() -> None:
     import kukuri_sidecar.wire.hashes
     import kukuri_sidecar.wire.ticket  # noqa: F401
     from kukuri_sidecar.rpc.methods import load as load_methods
-    from kukuri_sidecar.rpc.schema.document import openrpc_json
+    from kukuri_sidecar.rpc.schema.document import own_schema_hash
 
     load_methods()
-    openrpc_json()
+    own_schema_hash()
 
 
 class NodeTask:
@@ -150,6 +150,7 @@ class NodeTask:
         return self._stopping
 
     def _load(self, loading: asyncio.Future[None]) -> None:
+        gc.disable()  # Imports leave little garbage, and looking for it takes a tenth of their time.
         try:
             load()
         except Exception as exc:  # the future passes the exception on to whoever awaits it
@@ -159,6 +160,7 @@ class NodeTask:
             self._loop.call_soon_threadsafe(self._on_loaded)
             report = partial(loading.set_result, None)
         gc.freeze()  # the imported modules are never freed, so let the garbage collector skip them
+        gc.enable()
         self._loop.call_soon_threadsafe(report)
 
     async def _run(self, node: Node, is_bound: asyncio.Future[None]) -> None:
