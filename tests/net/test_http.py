@@ -223,7 +223,7 @@ async def test_a_host_may_end_in_a_dot(client, trusted, monkeypatch):
 
 async def test_a_slow_certificate_check_leaves_the_event_loop_free(client, trusted, monkeypatch):
     """The check stands for that of Windows and macOS, and ends only if the event loop runs meanwhile."""
-    from truststore import _api
+    from truststore import SSLContext, _api
 
     def verify(*_, **__):
         released = threading.Event()
@@ -232,6 +232,7 @@ async def test_a_slow_certificate_check_leaves_the_event_loop_free(client, trust
 
     outcomes, loop = [], asyncio.get_running_loop()
     monkeypatch.setattr(_api, "_verify_peercerts_impl", verify)
+    monkeypatch.setattr(http, "load_client", lambda _: SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     async with scripted(no_content, trusted) as port:
         assert (await client(f"https://localhost:{port}").request("GET", "key")).status == 204
     assert outcomes == [True]

@@ -1,12 +1,13 @@
 """HTTP(S) client for one server, directly or through a proxy, with limits on time and size.
 
 httpcore implements the protocol. Importing it takes 20 ms and 2 MiB, so that happens in a thread at the first
-request. Certificates are verified against the system's trust store (truststore), so corporate CAs work and we
-ship no CA bundle that could become outdated.
+request. Certificates are verified against the system's trust store (by truststore, and on Linux by
+``trust``), so corporate CAs work and we ship no CA bundle that could become outdated.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
@@ -179,6 +180,9 @@ def load_client(with_tls: bool) -> ssl.SSLContext | None:
         return None
     import ssl
 
-    import truststore
+    if sys.platform == "linux":
+        from kukuri_sidecar.net.trust import SystemTrust
+    else:
+        from truststore import SSLContext as SystemTrust
 
-    return truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    return SystemTrust(ssl.PROTOCOL_TLS_CLIENT)
