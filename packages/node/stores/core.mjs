@@ -199,8 +199,11 @@ export const reuse = (before, now) => (isUnedited(now, before) ? /** @type {T} *
  * @param {keyof T} id
  */
 export function reuseItems(before, now, id) {
-  const byId = new Map(before.map((item) => [item[id], item]));
-  const items = now.map((item) => reuse(byId.get(item[id]), item));
+  // Most items are the same objects in the same places, counted from either end, and need no costly map.
+  const shift = before.length - now.length;
+  const others = before.filter((item, at) => item !== now[at] && item !== now[at - shift]);
+  const byId = new Map(others.map((item) => [item[id], item]));
+  const items = now.map((item, at) => (item === before[at] || item === before[at + shift] ? item : reuse(byId.get(item[id]), item)));
   return items.length === before.length && items.every((item, at) => item === before[at]) ? before : items;
 }
 
