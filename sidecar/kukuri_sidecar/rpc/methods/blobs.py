@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -45,7 +46,15 @@ from kukuri_sidecar.proto.patience import Fixed
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.groups import IdText
 from kukuri_sidecar.rpc.methods.peers import peer_connect
-from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, page_of, read_path, read_peer, read_topic_id
+from kukuri_sidecar.rpc.methods.values import (
+    MS_PER_S,
+    invalid,
+    page_of,
+    read_cursor,
+    read_path,
+    read_peer,
+    read_topic_id,
+)
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
@@ -458,18 +467,20 @@ async def blob_list(call: Call, params: BlobListParams) -> BlobListResult:
     folders = store.folders.held.copy()
     complete = store.held | {one: folder.as_held() for one, folder in folders.items()}
     files = {BlobHash.from_hex(one.hash): one.files for one in list(store.unfinished.values())}
-    files |= {one: folders[one].listing.files if one in folders else None for one in complete}
+    files = {one: count for one, count in files.items() if one not in complete}
+    files |= {one: folder.listing.files for one, folder in folders.items()}
 
     def check(blob_hash: BlobHash) -> Held | None:
         if folder := folders.get(blob_hash):
             return folder.as_held(place) if (place := store.intact_folder(folder)) else None
         return store.intact(blob_hash)
 
-    rows = [(one, rest) for one, held in (unfinished | complete).items() if (rest := store.offered(held))]
-    if params.topic_id:
-        topic = read_topic_id(params.topic_id, "topic_id").hex()
-        rows = [row for row in rows if topic in row[1].all_topics]
-    page, cursor = page_of(rows, lambda row: row[0], params.limit, params.cursor)
+    topic = read_topic_id(params.topic_id, "topic_id").hex() if params.topic_id else None
+    records, after = unfinished | complete, read_cursor(params.cursor)
+    # Judging a record costs far more than sorting its hash, so that stops one row beyond the page.
+    offered = ((one, store.offered(records[one])) for one in sorted(one for one in records if one > after))
+    rows = ((one, rest) for one, rest in offered if rest and (topic is None or topic in rest.all_topics))
+    page, cursor = page_of(list(islice(rows, params.limit + 1)), lambda row: row[0], params.limit, None)
     intact = await anyio.to_thread.run_sync(lambda: {one: check(one) for one, _ in page})
     blobs = [
         BlobInfo(

@@ -122,14 +122,19 @@ def read_topic_ids(texts: Sequence[str]) -> list[TopicId]:
     return [read_topic_id(text, f"topic_ids[{index}]") for index, text in enumerate(texts)]
 
 
+def read_cursor(cursor: str | None) -> bytes:
+    """Return the key after which a page begins. Raises InvalidParams."""
+    try:
+        return b"" if cursor is None else bytes.fromhex(cursor)
+    except ValueError:
+        raise invalid("cursor", "not a cursor of ours") from None
+
+
 def page_of(
     items: Sequence[_ItemT], key: Callable[[_ItemT], bytes], limit: int, cursor: str | None
 ) -> tuple[list[_ItemT], str | None]:
     """Return one page of ``items``, ordered by ``key``; the cursor is the last key of the previous page."""
-    try:
-        after = b"" if cursor is None else bytes.fromhex(cursor)
-    except ValueError:
-        raise invalid("cursor", "not a cursor of ours") from None
+    after = read_cursor(cursor)
     rest = sorted((item for item in items if key(item) > after), key=key)
     page = rest[:limit]
     return page, key(page[-1]).hex() if len(rest) > limit else None
