@@ -181,6 +181,11 @@ class Index:
                 self._delete(topic, name)
         return gone
 
+    def knows_files(self, topic: TopicId) -> bool:
+        """Return whether a topic has a file, or a message or value that has named one."""
+        read = "SELECT 1 FROM anchors WHERE topic = ?1 UNION ALL SELECT 1 FROM files WHERE topic = ?1 LIMIT 1"
+        return bool(self._sql(read, topic))
+
     def has_full_anchor(self, topic: TopicId) -> bool:
         """Return whether a message or value may have more files than were noted of it."""
         return bool(

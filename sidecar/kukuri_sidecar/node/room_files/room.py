@@ -55,6 +55,7 @@ class Room:
         self._history, self._states = history, states
         self._collector = Collector(site, topic, slots)
         self._has_quota = anyio.Event()
+        self._may_have_files = anyio.Event()
         self._scanner = Scanner(topic, site.groups)
         self._scanner.reads_hidden = False
         self._sweeper = Sweeper(site, self._scanner, self._collector)
@@ -69,10 +70,15 @@ class Room:
         """Work until ``scope`` is cancelled."""
         try:
             with self.scope:
+                await _again_and_again(self._look_for_files)
+                # A keeper has thousands of topics, and most need no work until a member calls.
+                if not self._may_have_files.is_set():
+                    await self._news.wait()
                 await _again_and_again(self._begin)
                 async with anyio.create_task_group() as tasks:
                     tasks.start_soon(_again_and_again, self._follow)
                     await self._has_quota.wait()
+                    await self._may_have_files.wait()
                     await _again_and_again(self._collector.run)
         finally:
             self.ended.set()
@@ -89,7 +95,8 @@ class Room:
 
     def neighbor_up(self, peer: EndpointId) -> None:
         """Try the missing files again; a keeper also says what it is, and asks for references."""
-        self._collector.wake(peer if self._has_quota.is_set() else None)
+        is_collecting = self._has_quota.is_set() and self._may_have_files.is_set()
+        self._collector.wake(peer if is_collecting else None)
         if self._site.is_keeper(self._topic):
             self._to_ask[peer] = None
             self._news.ring()
@@ -122,13 +129,27 @@ class Room:
         scanner.verify()
         return scanner.is_behind or scanner.cursors() != self._saved
 
+    @property
+    def _access(self) -> int:
+        return ("public", "private", "keeper").index(self._topic.access.name) + 1
+
+    async def _look_for_files(self) -> None:
+        """A blind keeper without traces of earlier files has none until a member tells it of one."""
+        site, topic_id = self._site, self._topic.topic_id
+
+        def has_traces() -> bool:
+            has_changed = site.index.cursor(topic_id, ACCESS) not in (0, self._access)
+            return has_changed or site.index.knows_files(topic_id) or site.sealed.has_folder(topic_id)
+
+        if self._topic.access.name != "keeper" or await site.index.run(has_traces):
+            self._may_have_files.set()
+
     async def _begin(self) -> None:
         """Forget what was collected with another access, as a keeper's names and files are sealed."""
         index, topic_id = self._site.index, self._topic.topic_id
-        access = ("public", "private", "keeper").index(self._topic.access.name) + 1
-        if await index.run(index.cursor, topic_id, ACCESS) not in (0, access):
+        if await index.run(index.cursor, topic_id, ACCESS) not in (0, self._access):
             await erase(self._site, topic_id)
-        await self._note([], {ACCESS: access})
+        await self._note([], {ACCESS: self._access})
 
     async def _follow(self) -> None:
         index, topic_id = self._site.index, self._topic.topic_id
@@ -162,6 +183,8 @@ class Room:
         # The number of a part must tell a keeper nothing of a file's hash.
         has_parts = self._topic.keys and any(len(one.tickets) > MAX_NAMES for one in news)
         key = self._topic.access.tag(b"\0parts") if has_parts else b""
+        if any(one.tickets for one in news):
+            self._may_have_files.set()
         gone = await index.run(index.note, self._topic.topic_id, news, cursors, key)
         self._sweeper.grace.cancel(name for one in news for name in one.tickets)
         await remove(self._site, gone)

@@ -160,6 +160,10 @@ class SealedShelf:
         """Return where a file lies."""
         return self._of(topic_id) / name.hex()
 
+    def has_folder(self, topic_id: TopicId) -> bool:
+        """Return whether a file of the topic may be stored. This blocks."""
+        return self._folder is not None and os.path.lexists(sealed_folder(self._folder, topic_id))
+
     def close(self) -> None:
         """Delete a temporary folder."""
         if self._is_temporary and self._folder:
