@@ -39,12 +39,15 @@ from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.node.servers.enrolled_table import Row as Enrolment
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.proto.gossip.config import MembershipConfig
 from kukuri_sidecar.wire.keys import SecretKey
 from peers import launcher, released
 from sim.town.system import OURS, released_program
 
 CACHE = Path(__file__).parents[2] / ".cache" / "bench"
-RETURN_S, PATIENCE_S, CALM_S, IDLE_S = 180, 600, 40, 120
+RETURN_S, PATIENCE_S, SETTLE_S, IDLE_S = 180, 600, 40, 120
+# A topic notices its last news at its next Shuffle, and only then begins to calm down.
+CALM_S = MembershipConfig().shuffle_interval_s + MembershipConfig().calm_after_s
 MESSAGES, NEW_GROUPS, NEW_USERS = 100, 20, 16
 OLD = released.LAST_VERSION
 ROUNDS = 5  # One round alone may also hold a garbage collection, or the keeper's periodic work.
@@ -268,7 +271,7 @@ async def measure(tasks, keeper, groups, arguments, show):
         return span
 
     async def rest():
-        await anyio.sleep(CALM_S)
+        await anyio.sleep(arguments.calm_s)
         span = Span(keeper, users)
         await anyio.sleep(arguments.idle_s)
         share = span.end().cpu_s / span.s
@@ -292,7 +295,7 @@ async def measure(tasks, keeper, groups, arguments, show):
         for user in users:
             tasks.start_soon(user.go_online)
         await returned("All call at once", span)
-        await anyio.sleep(CALM_S)  # Each restart follows the stop of a keeper that had nothing left to do.
+        await anyio.sleep(SETTLE_S)  # Each restart follows the stop of a keeper that had nothing left to do.
         peaked()
     stopped()
 
@@ -349,6 +352,7 @@ def main():
     parser.add_argument("--released", action="store_true", help="the users run 0.6.0")
     parser.add_argument("--no-costs", action="store_true", help="leave out messages, arrivals and new groups")
     parser.add_argument("--idle-s", type=float, default=IDLE_S, help="shorter windows are noisy")
+    parser.add_argument("--calm-s", type=float, default=CALM_S, help="the wait before idle CPU is measured")
     arguments = parser.parse_args()
     gc.disable()  # One collection would stall all users for seconds.
     with make_runner() as runner:
