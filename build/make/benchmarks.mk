@@ -39,7 +39,7 @@ bench-stored: $(CAN_TEST) ## [ARGS="--only times"]: 1,000 messages a second into
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/stored.py $(ARGS)
 
 ##@ Benchmarks of groups and keepers
-bench-keeper: $(CAN_TEST) ## [ARGS="--users 100 --released"]: one keeper with 100 and 1,000 users: their return, memory and its stop; its restart and idle CPU beside the last release (25 minutes)
+bench-keeper: $(CAN_TEST) ## [ARGS="--users 100 --released"]: one keeper with 100 and 1,000 users: their return, memory and its stop; its restart and idle CPU beside the last release (35 minutes)
 	PYTHONPATH=sidecar:tests $(PY) -m bench.keeper $(ARGS)
 
 ##@ Benchmarks of files, streams and requests
