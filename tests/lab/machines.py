@@ -114,9 +114,12 @@ def ssh_server(host, folder):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / name], check=True)
     (folder / "known_hosts").write_text(f"home {(folder / 'host_key.pub').read_text()}")
     (folder / "passwd").write_text(f"friend:*:0:0::{folder}:/bin/sh\nsshd:*:65534:65534::/:/bin/false\n")
+    # Newer releases of OpenSSH start further programs, by the paths that they would have if installed.
+    parts = {name: DEBIAN / f"usr/lib/openssh/sshd-{name.lower()}" for name in ("Session", "Auth")}
+    paths = "".join(f'Sshd{name}Path "{path}"\n' for name, path in parts.items() if path.exists())
     (folder / "sshd.conf").write_text(
         f'HostKey "{folder}/host_key"\nAuthorizedKeysFile "{folder}/user_key.pub"\n'
-        "AuthenticationMethods publickey\nStrictModes no\nPidFile none\nLogLevel ERROR\n"
+        f"AuthenticationMethods publickey\nStrictModes no\nPidFile none\nLogLevel ERROR\n{paths}"
     )
     # sshd needs a user and a folder of its own. A host's mounts are private, so the machine gets neither.
     script = 'mount --bind "$0" /etc/passwd && mount -t tmpfs -o mode=755 none /run && mkdir /run/sshd'
