@@ -173,7 +173,7 @@ check: $(CAN_LINT) check-js ##* format, lint, types, import rules, schema drift,
 	$(BIN)/ruff check .
 	@# Each system has a cache of its own: one for all would be thrown away at every run.
 	printf '%s\n' linux win32 darwin | xargs -P 3 -I SYSTEM $(BIN)/mypy --platform SYSTEM --cache-dir .mypy_cache/SYSTEM
-	PYTHONPATH=sidecar:packages/python $(BIN)/lint-imports --no-logo
+	PYTHONPATH="sidecar$(if $(EXE),;,:)packages/python" $(BIN)/lint-imports --no-logo
 	$(PY) -m kukuri_sidecar schema --check
 	$(PY) build/page_permissions.py --check
 	$(PY) build/blocking_client.py --check
