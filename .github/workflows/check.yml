@@ -70,6 +70,8 @@ jobs:
         with: { python-version: "${{ matrix.python }}" }
       - uses: actions/setup-node@v5
         with: { node-version: "${{ matrix.node }}" }
+      # Without this, AppArmor makes the tests that need a user namespace skip.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: make ${{ matrix.goals }}
 
   turns:
@@ -86,9 +88,11 @@ jobs:
         with: { python-version: "3.11" }
       - uses: actions/setup-node@v5
         with: { node-version: "20.19" }
+      # This puts its folder first in PATH, so that may not be /usr/local/bin, which has the runner's own Node.
       - uses: mamba-org/setup-micromamba@v3
-        with: { micromamba-binary-path: /usr/local/bin/micromamba }
       # AppArmor on Ubuntu 24.04 refuses the `unshare --user` of the tests.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      # Root in a user namespace has no special right to the runner's home, whose mode is 750.
+      - run: chmod o+rx "$HOME"
       # Network namespaces need root; cargo finds its toolchain through HOME.
       - run: sudo env "PATH=$PATH" "HOME=$HOME" PYTHON=python CHROMIUM=google-chrome .ci/run ${{ matrix.turn }}

@@ -102,7 +102,7 @@ jobs:
     if: github.event_name == 'push'
     needs: [linux-and-windows, macos, windows-tries, arm-tries]
     runs-on: ubuntu-24.04
-    permissions: { id-token: write, attestations: write }
+    permissions: { contents: read, id-token: write, attestations: write }
     steps:
       - uses: actions/download-artifact@v7
         with: { path: packages }
