@@ -43,9 +43,16 @@ npm-folder: $(or $(GIVEN),$(BINARY)) ## client and program in dist/npm; npm runs
 	@$(PACKER) build/npm_folder.py dist/npm $(or $(GIVEN),$(dir $(BINARY)))
 
 publish: PLATFORMS := linux-64 linux-aarch64 win-64
-publish: $(CAN_TEST) ## [PLATFORMS=linux-64]: upload the packages to npm and PyPI (maintainer; docs/releasing.md)
+publish: export PUBLISH_FROM := $(value FROM)
+publish: $(CAN_TEST) ## [FROM=folder] [PLATFORMS=linux-64]: upload the packages to npm and PyPI, with FROM those of the workflow (maintainer; docs/releasing.md)
+# An empty FROM is refused: it must not lead to a release without macOS.
+ifeq ($(origin FROM),undefined)
 	@$(MAKE) --silent $(PLATFORMS:%=dist/%/start)
 	build/publish.sh $(PLATFORMS:%=dist/%/kukuri-sidecar)
+else
+	@build/publish.sh --from "$$PUBLISH_FROM"
+endif
+unexport FROM
 
 dist/%/start: $(CAN_BUILD) $(SOURCES)
 	build/freeze_for.sh $*
