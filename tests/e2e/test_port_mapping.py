@@ -20,7 +20,7 @@ from peers.sidecar import Sidecar, node
 pytestmark = [pytest.mark.anyio, pytest.mark.net, needs_router]
 
 OPEN = {"net": {"bind_v6": None}}
-LEASE_S = 6  # the most that the router gives here
+LEASE_S = 121  # the most that the router gives here; that of Debian 13 accepts no lower limit
 BY_PCP = {"enable_natpmp": "yes", "min_lifetime": 5, "max_lifetime": LEASE_S}
 KNOWS_NO_PCP = bytes.fromhex("00 00 0001 00000001")  # RFC 6887 appendix A
 PATIENCE_S = 30.0
@@ -36,13 +36,13 @@ async def opened(one: Sidecar) -> str:
     return str(await until(lambda: mapped(one), "port at the router", PATIENCE_S))
 
 
-async def closed(net: Home) -> None:
+async def closed(net: Home, within_s: float = PATIENCE_S) -> None:
     """Wait until the router lets nobody in any more."""
 
     async def read() -> bool:
         return not net.ports()
 
-    await until(read, "closed port", PATIENCE_S)
+    await until(read, "closed port", within_s)
 
 
 async def test_pcp_opens_a_port_as_long_as_it_is_wanted() -> None:
@@ -97,14 +97,20 @@ async def test_the_mapped_port_is_announced() -> None:
 @pytest.mark.long
 async def test_after_a_kill_the_port_closes_with_its_lease() -> None:
     with home(**BY_PCP) as net:
+        lease_s = 6  # Older routers accept this limit, which saves two minutes.
+        try:
+            net.restart(**{**BY_PCP, "max_lifetime": lease_s})
+        except ChildProcessError:
+            lease_s = LEASE_S
+            net.restart(**BY_PCP)
         async with node(prefix=net.inside.prefix, config=OPEN) as one:
             await opened(one)
             one.process.kill()
             await ended(one)
             began = time.monotonic()
             assert net.ports()
-            await closed(net)
-            print(f"open for {time.monotonic() - began:.1f} s after the kill, the lease was {LEASE_S} s")
+            await closed(net, lease_s + PATIENCE_S)
+            print(f"open for {time.monotonic() - began:.1f} s after the kill, the lease was {lease_s} s")
 
 
 @pytest.mark.long

@@ -26,3 +26,5 @@ apt download $packages || {
   exit 1
 }
 for package in *.deb; do dpkg-deb -x "$package" ..; done
+# ntfs-3g is setuid, so it would run as whoever fetched it, and without the libraries beside it.
+find .. -type f -perm -u+s -exec chmod u-s {} +

@@ -85,6 +85,8 @@ class Home:
         ready = "NAT-PMP/PCP traffic" if settings.get("enable_natpmp") == "yes" else "HTTP listening"
         deadline = time.monotonic() + START_S
         while ready not in self.log.read_text():
+            if self._daemon.poll() is not None:
+                raise ChildProcessError(self.log.read_text())
             assert time.monotonic() < deadline, self.log.read_text()
             time.sleep(0.01)
 
