@@ -1,5 +1,6 @@
 """The mark ``virtual``: which tests it makes, that a seed fixes their run, and what they may not use."""
 
+import os
 import socket
 import subprocess
 import sys
@@ -31,6 +32,7 @@ def pytest_collection_finish(session):
 """
 
 
+@pytest.mark.skipif(os.name == "nt", reason="no test has a twin on Windows")
 @pytest.mark.parametrize(
     ("variable", "items"),
     [

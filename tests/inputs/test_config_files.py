@@ -140,20 +140,23 @@ def test_a_file_above_the_size_limit_is_refused_and_not_truncated(profile: Profi
     [
         ("", "the path is empty"),
         ("~/none.json", "No such file or directory"),
-        ("~/app.json\r", r'app.json\\r": No such file'),
+        ("~/app.json\r", r'app.json\\r": ' + ("" if os.name == "nt" else "No such file")),
         ("~/app.json", "there is one with .txt appended"),
         ("~", "a folder"),
-        ("~/pipe", "a pipe"),
+        pytest.param("~/pipe", "a pipe", marks=pytest.mark.skipif(os.name == "nt", reason="needs mkfifo")),
+        (os.devnull, "or device"),
     ],
 )
 def test_a_bad_path_is_named(path: str, cause: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("USERPROFILE" if os.name == "nt" else "HOME", str(tmp_path))
     (tmp_path / "app.json.txt").touch()
-    os.mkfifo(tmp_path / "pipe")
+    if path == "~/pipe":
+        os.mkfifo(tmp_path / "pipe")
     with pytest.raises(OSError, match=cause):
         read_bundle(path, allow_pipe=False)
 
 
+@pytest.mark.needs("symlinks")
 def test_a_dangling_link_does_not_mean_defaults(profile: Profile) -> None:
     (profile.path / CONFIG_FILE).symlink_to("gone.json")
     with pytest.raises(StorageError, match="link to a file that does not exist"):

@@ -18,7 +18,7 @@ from kukuri_sidecar.errors import ProfileInUse
 from kukuri_sidecar.node.storage.identity import from_profile
 from kukuri_sidecar.node.storage.location import folder_name, open_default, why_no_profile
 from kukuri_sidecar.node.storage.profile import Profile
-from peers.sidecar import LOOPBACK, ROOT, Json, Sidecar, command, sidecar
+from peers.sidecar import LOOPBACK, ROOT, Json, Sidecar, command, named, sidecar
 
 pytestmark = pytest.mark.anyio
 
@@ -53,7 +53,7 @@ def anyio_backend() -> str:
 def account(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The user's data directory, for this process and its children."""
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
-    monkeypatch.setenv("WIN_PD_OVERRIDE_LOCAL_APPDATA", f"Z:{tmp_path}")
+    monkeypatch.setenv("WIN_PD_OVERRIDE_LOCAL_APPDATA", named(tmp_path))
     return tmp_path
 
 
@@ -147,6 +147,7 @@ async def test_a_folder_of_the_application_keeps_its_files_and_mode(tmp_path: Pa
     assert (os.stat(tmp_path).st_mode & 0o7777, (tmp_path / "Cookies").read_bytes()) == (0o2740, b"theirs")
 
 
+@pytest.mark.skipif(os.name == "nt", reason="Windows has no such modes")
 def test_a_folder_that_everybody_can_write_causes_a_warning(tmp_path: Path) -> None:
     tmp_path.chmod(0o777)
     with closing(Profile.open(tmp_path)) as profile:
@@ -227,6 +228,6 @@ async def test_a_profile_on_a_disk_without_modes_opens_again(ntfs: Path) -> None
 @pytest.mark.parametrize("code", [errno.EPERM, errno.ENOTSUP, errno.ENOSYS])
 def test_a_disk_may_refuse_chmod(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: int) -> None:
     for call in ("chmod", "fchmod"):
-        monkeypatch.setattr(os, call, Mock(side_effect=OSError(code, os.strerror(code))))
+        monkeypatch.setattr(os, call, Mock(side_effect=OSError(code, os.strerror(code))), raising=False)
     with closing(Profile.open(tmp_path / "profile")) as profile:
         assert [from_profile(profile)[1] for _ in range(2)] == ["created", "loaded"]

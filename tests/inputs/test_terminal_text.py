@@ -238,6 +238,7 @@ def test_a_topic_name_is_tidied_unless_exact() -> None:
 
 @pytest.mark.parametrize("words", ["chat x", "watch", "doctor", "resolve " + "0" * 64])
 @pytest.mark.repeated
+@pytest.mark.skipif(os.name == "nt", reason="Windows has no /dev/fd")
 def test_a_sidecar_that_does_not_start_is_quoted_with_its_exit_code(words: str, tmp_path: Path) -> None:
     """Only the command can read this configuration, because its child does not inherit the descriptor."""
     (tmp_path / "app.json").write_text("{}")

@@ -9,6 +9,8 @@ import shutil
 import socket
 import subprocess
 import sys
+import tempfile
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import NoReturn
@@ -39,6 +41,14 @@ def _can_bind(family: socket.AddressFamily, host: str) -> bool:
     return True
 
 
+def _can_make_symlinks() -> bool:
+    with tempfile.TemporaryDirectory() as folder:
+        link = Path(folder, "link")
+        with suppress(OSError):
+            link.symlink_to("target")
+        return link.is_symlink()  # Wine reports success without making one.
+
+
 NEEDS = {
     "root": ("root", lambda: IS_ROOT),
     "lab": ("root with the right to network namespaces, and the program ip", _can_build_networks),
@@ -57,6 +67,7 @@ NEEDS = {
     "proc": ("the /proc of Linux", Path("/proc/self/statm").exists),
     "ipv6": ("IPv6 on loopback", lambda: _can_bind(socket.AF_INET6, "::1")),
     "locales": ("the sources of glibc's locales", Path("/usr/share/i18n/charmaps").exists),
+    "symlinks": ("the right to make symbolic links", _can_make_symlinks),
     "links": ("a clone with symbolic links", (ROOT / "packages/node/schema.d.ts").is_symlink),
 }
 

@@ -59,7 +59,7 @@ async def fill(ada, folder):
     await share(ada, topic, PICTURE)
     for album in ("stored", "outside"):
         (folder / album).mkdir()
-        for name in ("Why?.txt", "rose"):
+        for name in ("Why.txt" if os.name == "nt" else "Why?.txt", "rose"):
             (folder / album / name).write_text(album + name)
         await ada.call("blob.add", topic_id=topic, path=named(folder / album), copy=album == "stored")
     (folder / "letter").write_text("Dear Ben")
@@ -476,8 +476,9 @@ def test_an_unfinished_file_without_a_lock_goes_after_a_day(tmp_path, monkeypatc
     assert (left.exists(), foreign.exists()) == (step < 0, True)
 
 
+@pytest.mark.needs("symlinks")
 def test_a_link_is_followed(old, tmp_path):
-    (tmp_path / "backup").symlink_to("stick/real")
+    (tmp_path / "backup").symlink_to(Path("stick", "real"))  # Windows follows no link with a slash.
     with pytest.raises(FileError):
         night(old)
     (stick := tmp_path / "stick").mkdir()
@@ -518,20 +519,21 @@ def test_on_windows_only_a_plain_backup_is_tied_to_the_account(tmp_path, monkeyp
 def test_long_paths_of_windows_are_backed_up_and_restored(old, tmp_path, monkeypatch):
     def limited(call):
         def checked(path, *more, **options):
-            if len(str(path)) >= 260 and not str(path).startswith("/dev/.."):
+            if len(str(path)) >= 260 and not str(path).startswith(long_paths._PREFIX):
                 raise FileNotFoundError(errno.ENOENT, "The system cannot find the path specified")
             return call(path, *more, **options)
 
         return checked
 
-    (far := old / FOLDER / ("d" * 200)).mkdir(parents=True)
+    (far := contents.deep(old) / FOLDER / ("d" * 200)).mkdir(parents=True)
     (far / "rose").write_text("red")
     with monkeypatch.context() as windows:
-        for name, value in {"_IS_WINDOWS": True, "_PREFIX": "/dev/..", "ntpath": posixpath}.items():
-            windows.setattr(long_paths, name, value)
+        if os.name != "nt":
+            for name, value in {"_IS_WINDOWS": True, "_PREFIX": "/dev/..", "ntpath": posixpath}.items():
+                windows.setattr(long_paths, name, value)
         for module, name in ((io, "open"), (os, "open"), (os, "stat"), (os, "scandir"), (os, "mkdir")):
             windows.setattr(module, name, limited(getattr(module, name)))
         backup = tmp_path / ("b" * 250)
         assert not writing.back_up(old, backup, None, quiet, files=True, overwrite=False).is_damaged
         restore(backup, tmp_path / "new", None, quiet)
-    assert content(tmp_path / "new/blobs") == content(old / "blobs")
+    assert content(contents.deep(tmp_path / "new/blobs")) == content(contents.deep(old / "blobs"))

@@ -58,7 +58,8 @@ def test_a_password_hides_it_and_may_come_in_another_normal_form(tmp_path):
     assert b"rose" not in backup.read_bytes()
     restore(backup, tmp_path / "new", "cafe\u0301", quiet)
     assert content(tmp_path / "new") == FILES
-    assert not any(one.stat().st_mode & 0o077 for one in (backup, *(tmp_path / "new").rglob("*")))
+    if os.name != "nt":  # Windows has access lists instead of modes.
+        assert not any(one.stat().st_mode & 0o077 for one in (backup, *(tmp_path / "new").rglob("*")))
 
 
 @pytest.mark.parametrize("size", [encryption.PIECE_BYTES + step for step in (-1, 0, 1)])

@@ -8,7 +8,6 @@ import sqlite3
 import subprocess
 import tarfile
 from contextlib import closing, suppress
-from pathlib import Path
 from random import Random
 
 import anyio
@@ -473,6 +472,22 @@ def names_in(backup):
         return set(tar.getnames())
 
 
+@pytest.fixture
+def make_unreadable(request):
+    def link(path):
+        path.unlink()
+        path.symlink_to(path.name)  # Not even root can read a link to itself.
+
+    def hold(path):
+        """Open it without sharing, as a virus scanner may."""
+        import _winapi
+
+        handle = _winapi.CreateFile(str(path), _winapi.GENERIC_READ, 0, 0, _winapi.OPEN_EXISTING, 0, 0)
+        request.addfinalizer(lambda: _winapi.CloseHandle(handle))
+
+    return hold if os.name == "nt" else link
+
+
 @pytest.mark.parametrize(
     "pattern",
     [
@@ -480,11 +495,10 @@ def names_in(backup):
         *("blobs/*.data", "blobs/*.tree", "blobs/*/*.folder", "blobs/*/*.trees", "blobs/*/*.files/rose"),
     ],
 )
-def test_an_unreadable_file_is_named_and_the_rest_is_saved(ada, pattern):
+def test_an_unreadable_file_is_named_and_the_rest_is_saved(ada, pattern, make_unreadable):
     night(ada)
     whole, path = names_in(backup := ada.with_name("backup")), min(ada.glob(pattern))
-    path.unlink()
-    path.symlink_to(path.name)  # Not even root can read a link to itself.
+    make_unreadable(path)
     written, name = night(ada), path.relative_to(ada).as_posix()
     assert written.is_damaged
     assert f"cannot be read: 1, such as {name!r}" in written.warnings[0]
@@ -497,7 +511,7 @@ def test_an_unreadable_file_is_named_and_the_rest_is_saved(ada, pattern):
 def test_a_file_that_fails_after_its_check_is_left_out_whole(ada, monkeypatch):
     def failing(file, size):
         yield next(chunks := read(file, size))
-        if Path(file.name) == path:
+        if path.samefile(file.name):
             raise OSError(errno.EIO, "Input/output error")
         yield from chunks
 
