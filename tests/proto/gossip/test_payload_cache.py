@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kukuri_sidecar.proto.gossip.payload_cache import ENTRY_BYTES, PIECE_BYTES, PayloadCache, TopicPayloads
+from kukuri_sidecar.proto.gossip.payload_cache import ENTRY_BYTES, PayloadCache, TopicPayloads
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.ids import MessageId
 
@@ -26,7 +26,7 @@ def payload(number: int, content: bytes = b"x", hops: int = 0) -> Gossip:
 @given(
     st.lists(
         st.one_of(
-            st.tuples(st.integers(0, 1), st.integers(0, PIECE_BYTES + 1), st.integers(0, 9)),
+            st.tuples(st.integers(0, 1), st.integers(0, 1 << 14), st.integers(0, 9)),
             st.floats(0, KEEP_S),  # time passes
             st.integers(0, 1),  # a topic is left
         )
@@ -104,4 +104,16 @@ def test_a_search_for_garbage_does_not_look_at_payloads() -> None:
     cache.put(shelf, payload(1), now=0.0)
     gc.collect()
     # Since Python 3.14 the dict itself is always tracked.
-    assert not any(map(gc.is_tracked, [*shelf._starts, *shelf._starts.values(), *shelf._pieces]))
+    assert not any(map(gc.is_tracked, [*shelf._by_id, *shelf._by_id.values()]))
+
+
+def test_content_that_others_hold_takes_no_memory_again() -> None:
+    cache, shelf = PayloadCache(keep_s=KEEP_S, max_bytes=64 << 20), TopicPayloads()
+    logged = [payload(number, os.urandom(4_000)) for number in range(1_000)]
+    tracemalloc.start()
+    for message in logged:
+        cache.put(shelf, message, now=0.0)
+    added, _ = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert added < 1.1 * len(logged) * ENTRY_BYTES
+    assert shelf.get(logged[0].id) == (logged[0].content, 0)

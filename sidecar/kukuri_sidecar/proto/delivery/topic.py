@@ -138,7 +138,7 @@ class TopicDelivery:
             if not session.next:
                 session.start = session.next = envelope.seq
             topic.changed.setdefault(session, session.top)
-            topic.log.add(session, envelope.seq, Logged(content, now, envelope.author, 0))
+            topic.log.add(session, envelope.seq, Logged(content, now, topic.secret.endpoint_id, 0))
             session.move(envelope.seq + 1, now)
 
     def is_held_back(self, now: float) -> bool:

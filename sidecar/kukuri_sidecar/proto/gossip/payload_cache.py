@@ -1,100 +1,79 @@
 """Cache of payloads that neighbors may request, with one byte limit for all topics.
 
-Payloads expire in order of arrival. They are packed into large buffers ("pieces"), because under heavy load
-tens of thousands stay cached for 30 s. Separate objects would slow the garbage collector and fragment the
-heap, so that memory could not be returned to the system.
+Payloads expire in order of arrival. Their content is not copied, so that of a signed message is shared with
+the log of ``proto.delivery``. Under heavy load tens of thousands stay cached for 30 s, so none of their
+objects is of a kind that the garbage collector follows.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from itertools import islice
-from struct import Struct
+
+from msgspec import Struct
 
 from kukuri_sidecar.wire.gossip_messages import Gossip
 
-PIECE_BYTES = 1 << 14
 ENTRY_BYTES = 220  # Measured memory overhead of one cached payload.
-# Header stored before each payload: expiry time, message id, hop count, content size.
-_HEAD = Struct("=d32sII")
+
+
+class _Cached(Struct, gc=False):
+    content: bytes
+    hops: int
+    expires_at: float
 
 
 class TopicPayloads:
     """The cached payloads of one topic, oldest first."""
 
-    __slots__ = ("_gone", "_oldest_at", "_pieces", "_starts", "content_bytes")
+    __slots__ = ("_by_id", "_ids", "content_bytes")
 
     def __init__(self) -> None:
-        # Payloads are packed into large buffers, called pieces. This dict maps a message id to its payload's
-        # position: ``piece_number * PIECE_BYTES + offset``.
-        self._starts: dict[bytes, int] = {}
-        self._pieces: deque[bytearray] = deque()
-        self._gone = 0  # Number of buffers removed from the front of ``_pieces`` so far.
-        self._oldest_at = 0  # Offset of the oldest payload in ``_pieces[0]``.
+        self._by_id: dict[bytes, _Cached] = {}
+        # A dict is slow to find its first key after many have been removed from its front.
+        self._ids: deque[bytes] = deque()
         self.content_bytes = 0
 
     def __len__(self) -> int:
-        return len(self._starts)
+        return len(self._by_id)
 
     def __contains__(self, message_id: object) -> bool:
-        return message_id in self._starts
+        return message_id in self._by_id
 
     def get(self, message_id: bytes) -> tuple[bytes, int] | None:
         """Return a payload's content and hop count, or None if it is not cached."""
-        start = self._starts.get(message_id)
-        if start is None:
-            return None
-        piece, at = self._find(start)
-        _, _, hops, size = _HEAD.unpack_from(piece, at)
-        at += _HEAD.size
-        return bytes(piece[at : at + size]), hops
+        cached = self._by_id.get(message_id)
+        return None if cached is None else (cached.content, cached.hops)
 
     def newest(self, most: int) -> list[tuple[bytes, int]]:
         """Return (message id, hop count) for up to ``most`` recent payloads, in order of arrival."""
-        starts = list(islice(reversed(self._starts.values()), most))
-        heads = [_HEAD.unpack_from(*self._find(start)) for start in reversed(starts)]
-        return [(message_id, hops) for _, message_id, hops, _ in heads]
+        return [(one, self._by_id[one].hops) for one in islice(reversed(self._ids), most)][::-1]
 
     @property
     def expires_at(self) -> float:
         """Time when the oldest payload expires."""
-        return float(_HEAD.unpack_from(self._pieces[0], self._oldest_at)[0])
+        return self._by_id[self._ids[0]].expires_at
 
     def add(self, message: Gossip, expires_at: float) -> None:
         """Append a payload."""
-        if not self._pieces or len(self._pieces[-1]) >= PIECE_BYTES:
-            self._pieces.append(bytearray())
-        piece, size = self._pieces[-1], len(message.content)
-        self._starts[bytes(message.id)] = (self._gone + len(self._pieces) - 1) * PIECE_BYTES + len(piece)
-        piece += _HEAD.pack(expires_at, message.id, message.round or 0, size)
-        piece += message.content
-        self.content_bytes += size
+        message_id = bytes(message.id)
+        self._by_id[message_id] = _Cached(message.content, message.round or 0, expires_at)
+        self._ids.append(message_id)
+        self.content_bytes += len(message.content)
 
     def drop_oldest(self) -> int:
         """Remove the oldest payload; return the size of its content."""
-        piece = self._pieces[0]
-        _, message_id, _, size = _HEAD.unpack_from(piece, self._oldest_at)
-        del self._starts[message_id]
+        size = len(self._by_id.pop(self._ids.popleft()).content)
         self.content_bytes -= size
-        self._oldest_at += _HEAD.size + size
-        if self._oldest_at == len(piece):
-            self._pieces.popleft()
-            self._gone += 1
-            self._oldest_at = 0
-        if not self._starts:
-            self._starts.clear()  # Clearing the empty dict frees its hash table, which ``del`` does not.
-        return int(size)
+        if not self._by_id:
+            self._by_id.clear()  # Clearing the empty dict frees its hash table, which ``pop`` does not.
+        return size
 
     def clear(self) -> None:
         """Remove all payloads."""
-        self._starts.clear()
-        self._gone += len(self._pieces)
-        self._pieces.clear()
-        self._oldest_at = self.content_bytes = 0
-
-    def _find(self, start: int) -> tuple[bytearray, int]:
-        number, at = divmod(start, PIECE_BYTES)
-        return self._pieces[number - self._gone], at
+        self._by_id.clear()
+        self._ids.clear()
+        self.content_bytes = 0
 
 
 class PayloadCache:
