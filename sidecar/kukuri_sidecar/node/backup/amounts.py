@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sqlite3
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from contextlib import suppress
@@ -14,6 +13,7 @@ from kukuri_sidecar.node.blobs.folders.folder import Record
 from kukuri_sidecar.node.blobs.records import Held
 from kukuri_sidecar.node.history import ledger
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 
 MARK_CHARS = 8  # A topic goes by so many digits of its id.
 _BLOB = re.compile(r"blobs/((?:folders-1/)?[0-9a-f]{64})\.([a-z]+)")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -39,6 +38,7 @@ from kukuri_sidecar.node.storage.entries import without_unreadable
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.sealing import unseal
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage, passes
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.node.storage.state_files import without_bom
 from kukuri_sidecar.wire.bao import GROUP_BYTES
 from kukuri_sidecar.wire.keys import SecretKey

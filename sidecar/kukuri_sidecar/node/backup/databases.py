@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import os
 import shutil
-import sqlite3
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -22,6 +21,7 @@ from kukuri_sidecar.node.blobs.long_paths import shown
 from kukuri_sidecar.node.storage.profile import write_private
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage, result_code
 from kukuri_sidecar.node.storage.sqlite_file import LOG_PAGES, WRITE_CACHE_KIB, connect_to
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 
 BUSY_MS = 10_000
 IN_MEMORY_BYTES = 1 << 20  # Most databases are smaller, and need no file for their copy.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -20,6 +19,7 @@ from kukuri_sidecar.node.backup.summary import blames_index, judge_index_again, 
 from kukuri_sidecar.node.blobs.files import require_space
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.profile import write_private
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 
 # Ours: a state of a few short values halves in everyday use. Its loss still shows in the number of keys.
 NOTICED_VALUE_BYTES = 1_024

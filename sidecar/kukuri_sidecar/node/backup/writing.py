@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sqlite3
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
@@ -42,6 +41,7 @@ from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.storage.profile import write_private
 from kukuri_sidecar.node.storage.sealed_table import converted, opened_key
 from kukuri_sidecar.node.storage.sealing import fitting_key, unseal
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.notes import Note
 
 UNENCRYPTED = Note(

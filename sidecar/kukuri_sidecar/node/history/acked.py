@@ -8,12 +8,12 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from sqlite3 import Connection
 
 import msgspec
 
 from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.node.replication.sums import Query
+from kukuri_sidecar.node.storage.sqlite_library import Connection
 
 Edges = tuple[int, ...]  # Ascending: the first number of a run, the first one after it, and so on.
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from sqlite3 import Connection
 from typing import NamedTuple
 
 import msgspec
@@ -14,6 +13,7 @@ from msgspec.structs import astuple
 from kukuri_sidecar.node.history.acked import Acked, Edges
 from kukuri_sidecar.node.replication.sums import Query, update_blocks
 from kukuri_sidecar.node.storage.database import Values, execute_in_bulk
+from kukuri_sidecar.node.storage.sqlite_library import Connection
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.history import TIME_BYTES, time_of

@@ -5,7 +5,6 @@ Every function blocks: call it in a thread.
 
 from __future__ import annotations
 
-import sqlite3
 import stat
 from collections.abc import Iterable
 from contextlib import closing, suppress
@@ -19,6 +18,7 @@ from kukuri_sidecar.node.storage.database import ERRORS
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_damage import check_pages, is_damage, readable_rows
 from kukuri_sidecar.node.storage.sqlite_file import uri_of
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.proto.history.limits import (
     DEFAULT_LIMITS,
     LONGEST_HOURS,

@@ -3,10 +3,9 @@
 
 from __future__ import annotations
 
-from sqlite3 import Connection
-
 from kukuri_sidecar.node.replication.sums import Query
 from kukuri_sidecar.node.storage.database import execute_in_bulk
+from kukuri_sidecar.node.storage.sqlite_library import Connection
 
 Changes = dict[bytes, bytes | None]
 

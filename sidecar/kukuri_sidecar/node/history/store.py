@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from copy import copy
@@ -31,6 +30,7 @@ from kukuri_sidecar.node.history.side_table import SideTable
 from kukuri_sidecar.node.replication import sums
 from kukuri_sidecar.node.replication.sql_store import BYTES_PER_WORK, READ_BYTES, WORK_PER_QUERY, SqlStore
 from kukuri_sidecar.node.storage.database import ERRORS, Database, Values, in_bulk
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.proto.history.limits import MAX_MESSAGES, HistoryLimits
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.history import MAX_RANGES, TIME_BYTES, SeqRange, numbering_of

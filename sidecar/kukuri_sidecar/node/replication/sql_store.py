@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import TypeVar
@@ -10,6 +9,7 @@ from typing import TypeVar
 import msgspec
 
 from kukuri_sidecar.node.storage.database import ERRORS, Database, Values
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 
 READ_BYTES = 512 << 10  # A read ends with the row that reaches this size.
 WORK_PER_QUERY, BYTES_PER_WORK = 4, 1_024  # These cost about as much time as so many rows of an index.

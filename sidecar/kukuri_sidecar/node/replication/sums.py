@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Sequence
-from sqlite3 import Connection
 
 from kukuri_sidecar.node.storage.database import Values
+from kukuri_sidecar.node.storage.sqlite_library import Connection
 from kukuri_sidecar.proto.history.store import END
 from kukuri_sidecar.wire.reconcile import MAX_PARTS, SUM_MODULUS, bound_between, term_of
 

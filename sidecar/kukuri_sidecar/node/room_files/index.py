@@ -7,7 +7,6 @@ It is a cache: a damaged index is made anew. The methods that are not async bloc
 from __future__ import annotations
 
 import logging
-import sqlite3
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
@@ -26,6 +25,7 @@ from kukuri_sidecar.node.room_files.trash import TABLE, Trash
 from kukuri_sidecar.node.storage.names import all_names
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage
 from kukuri_sidecar.node.storage.sqlite_file import ERRORS, SqliteFile
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.wire.history import time_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.room_files import ENTRY, MAX_NAMES, MAX_REFERENCES, MESSAGE, NAME_BYTES, Status

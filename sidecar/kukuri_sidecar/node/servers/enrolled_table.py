@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sqlite3
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import astuple, dataclass, field, replace
@@ -15,6 +14,7 @@ from kukuri_sidecar.node.servers.enrolled_marks import give_to_owner
 from kukuri_sidecar.node.storage.profile import FILE_MODE
 from kukuri_sidecar.node.storage.sealed_table import TABLE_FILE, opened_key, sealed_key
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.wire.ids import TopicId
 
 _SCHEMA = """

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
@@ -23,6 +22,7 @@ from kukuri_sidecar.node.room_files.index import Index, cached_bytes, wanted_fil
 from kukuri_sidecar.node.room_files.shelves import bytes_at, sealed_files, sealed_folder
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_file import connect_read_only
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.wire.ids import BlobHash, TopicId
 
 _TOPIC_FILE = re.compile(

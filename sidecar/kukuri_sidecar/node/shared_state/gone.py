@@ -5,12 +5,12 @@ Older sidecars ignore them, and drop ``GoneTotals`` when they write, which makes
 
 from __future__ import annotations
 
-import sqlite3
 from collections import Counter
 from typing import Literal, NamedTuple
 
 from msgspec import Struct
 
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.wire.envelope import MAGIC
 from kukuri_sidecar.wire.state import Write, encode_write
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections import OrderedDict
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -10,6 +9,7 @@ from typing import NamedTuple
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.shared_state.merge import checked
 from kukuri_sidecar.node.storage.database import Values
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.state import Item, Layout, find_item, layout_of
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Collection, Sequence
 from math import inf
 from typing import Literal, NamedTuple
@@ -14,6 +13,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.replication.sums import update_blocks
 from kukuri_sidecar.node.shared_state.gone import Gone, GoneTables, GoneTotals, author_of
 from kukuri_sidecar.node.storage.database import execute_in_bulk
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.proto.history.state_exchange import WRITE
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.hashes import content_hash

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
@@ -14,6 +13,7 @@ from anyio.lowlevel import checkpoint
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage, result_code
 from kukuri_sidecar.node.storage.sqlite_file import ERRORS as ERRORS
 from kukuri_sidecar.node.storage.sqlite_file import SqliteFile
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
 from kukuri_sidecar.node.storage.writer import Writer
 

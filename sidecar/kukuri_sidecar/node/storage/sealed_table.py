@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sealing import box, unbox
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 
 TABLE_FILE = "enrolled.sqlite"
 ACCESS_KEY_BYTES = 32

@@ -5,13 +5,13 @@ from __future__ import annotations
 import logging
 import os
 import re
-import sqlite3
 from contextlib import suppress
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage import sealing
 from kukuri_sidecar.node.storage.profile import TEMPORARY_SUFFIX, Profile
 from kukuri_sidecar.node.storage.sealed_table import TABLE_FILE, seal_table
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
 
 ROOM_BYTES = 128 << 10  # Ours: enough to seal a usual profile.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sqlite3
 import stat
 import sys
 import weakref
@@ -19,6 +18,7 @@ from kukuri_sidecar.node.storage import sqlite_log
 from kukuri_sidecar.node.storage.names import RESCUED_SUFFIX
 from kukuri_sidecar.node.storage.profile import TEMPORARY_SUFFIX, Profile
 from kukuri_sidecar.node.storage.sqlite_damage import result_code
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.node.storage.sqlite_scrub import Scrubber
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.node.storage.writer import Writer

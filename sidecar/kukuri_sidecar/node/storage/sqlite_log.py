@@ -8,10 +8,10 @@ may open and close it. All of this blocks. Source: https://www.sqlite.org/filefo
 from __future__ import annotations
 
 import os
-import sqlite3
 from pathlib import Path
 
 from kukuri_sidecar.node.storage.durable import sync
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.wire.hashes import content_hash
 
 _HEADER_BYTES, _FRAME_HEADER_BYTES = 32, 24

@@ -7,10 +7,10 @@ The names do not begin like those of ``index_tables``, or 0.4.0 would try for ev
 from __future__ import annotations
 
 from collections.abc import Sequence
-from sqlite3 import Connection
 from typing import NamedTuple
 
 from kukuri_sidecar.node.storage.database import execute_in_bulk
+from kukuri_sidecar.node.storage.sqlite_library import Connection
 
 
 class Link(NamedTuple):

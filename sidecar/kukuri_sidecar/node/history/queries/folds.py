@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 import weakref
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
@@ -19,6 +18,7 @@ from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.node.replication.sums import Query
 from kukuri_sidecar.node.storage.database import Values, in_bulk
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.hashes import message_id
 

@@ -7,7 +7,6 @@ even under a release that knows no index. A repair copies only the entries, and 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from sqlite3 import Connection
 from typing import NamedTuple
 
 from kukuri_sidecar.node.history.queries import fold_tables
@@ -16,6 +15,7 @@ from kukuri_sidecar.node.history.queries.index_keys import ID_BYTES
 from kukuri_sidecar.node.replication.sums import Query
 from kukuri_sidecar.node.storage.database import Values, execute_in_bulk
 from kukuri_sidecar.node.storage.sqlite_file import WRITE_CACHE_KIB
+from kukuri_sidecar.node.storage.sqlite_library import Connection
 
 # The columns by which rows are found, besides one for each field. Each is NULL where it does not apply.
 ORDINARY, PRIVATE, PERSON = "ordinary", "private", "person"

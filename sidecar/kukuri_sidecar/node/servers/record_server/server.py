@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
@@ -20,6 +19,7 @@ from kukuri_sidecar.node.config.meaning import is_origin, parse_binds
 from kukuri_sidecar.node.servers.record_server.relay import PkarrRelay
 from kukuri_sidecar.node.servers.record_server.store import MAX_PACKETS, PacketStore
 from kukuri_sidecar.node.servers.record_server.zone import Zone
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.pkarr import MAX_PAYLOAD_BYTES
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import logging
 import os
-import sqlite3
 import threading
 from contextlib import closing, suppress
 from functools import lru_cache
@@ -17,6 +16,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.storage.profile import backup_path
 from kukuri_sidecar.node.storage.sqlite_damage import check_pages, is_damage, readable_rows
+from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.pkarr import SignedPacket, decode_signed_packet
 
