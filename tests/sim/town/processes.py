@@ -14,7 +14,6 @@ import subprocess
 import sys
 import threading
 from collections import deque
-from functools import partial
 from math import inf
 from types import SimpleNamespace
 
@@ -208,7 +207,7 @@ class Machine:
         self._laptop = town.laptop(router="none")
         self._laptop.router = Loopback(town.loop, self.refuse)
 
-    def refuse(self, what, *_, **__):
+    def refuse(self, what):
         self._needs.append(what)
         self._scope.cancel()
         raise RuntimeError(f"the town has no stand-in for {what}")
@@ -239,6 +238,9 @@ class Machine:
         def inline(target, args, **_):
             return SimpleNamespace(start=lambda: target(*args))
 
+        def refusal(what):  # Python 3.13 warns of a partial in the place of a method.
+            return lambda *_, **__: self.refuse(what)
+
         def no_socket(made, *_):
             made.close()  # Or its warning would fail a later test.
             self.refuse("a socket")
@@ -247,7 +249,9 @@ class Machine:
             "anyio.open_process": self._open_process,
             "kukuri_sidecar.net.memory_trimmer.MemoryTrimmer.look": lambda *_: None,
             "kukuri_sidecar.rpc.logs.StderrWriter": _Stderr,
-            "kukuri_sidecar.rpc.node_task.gc": SimpleNamespace(freeze=lambda: None),
+            "kukuri_sidecar.rpc.node_task.gc": SimpleNamespace(
+                **dict.fromkeys(("disable", "freeze", "enable"), lambda: None)
+            ),
             "kukuri_sidecar.rpc.node_task.threading": SimpleNamespace(Thread=inline),
             "kukuri_sidecar.rpc.stdio.are_pipes": lambda *_: True,
             "kukuri_sidecar.rpc.stdio.PipeTransport": lambda link, *_: RUNNING.get().attach(link),
@@ -266,14 +270,14 @@ class Machine:
             "node.diagnostics.probes._ping": "a socket",
             "node.streams.exchange.LocalSocket.connect": "a socket",
         }.items():
-            patch.setattr(f"kukuri_sidecar.{name}", partial(self.refuse, what))
+            patch.setattr(f"kukuri_sidecar.{name}", refusal(what))
         for owner, name, what in (
             (subprocess.Popen, "_execute_child", "another program"),
             (town.loop, "_make_subprocess_transport", "another program"),
             (threading.Thread, "start", "a thread"),
             (os, "kill", "a signal"),
         ):
-            patch.setattr(owner, name, partial(self.refuse, what))
+            patch.setattr(owner, name, refusal(what))
         for name in ("bind", "connect", "connect_ex", "sendto"):
             patch.setattr(socket.socket, name, no_socket)
 
