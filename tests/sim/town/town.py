@@ -167,8 +167,10 @@ def run(story, seed, *arguments):
     try:
         with pytest.MonkeyPatch.context() as patch, tempfile.TemporaryDirectory(dir=memory_disk()) as folder:
             town = Town(loop, seed, patch, folder)
-            result = anyio.run(main, backend_options={"loop_factory": lambda: loop})
-            town.pkarr.store.close()
+            try:
+                result = anyio.run(main, backend_options={"loop_factory": lambda: loop})
+            finally:  # Or its warning would fail a later test.
+                town.pkarr.store.close()
     finally:
         logging.root.removeHandler(errors)
     assert not errors.buffer, [errors.format(record) for record in errors.buffer[:3]]
