@@ -16,7 +16,7 @@ LONG = {
     *("bridge", "groups", "hooks", "lasting_rooms", "loops", "pace", "page_files", "pages", "pasted"),
     *("private_files", "queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
     *("enrolment", "feed_page", "inspector_page", "notifications", "tables_life", "tables_page", "timeline"),
-    *("electron_guide", "muted", "page_types", "react_actions"),
+    *("electron_guide", "hidden_keys", "muted", "page_types", "react_actions"),
 }
 # These fork their sidecars, and run once more with the frozen program.
 FORKED = {
