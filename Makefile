@@ -1,5 +1,7 @@
 # The everyday commands; build/make/ has the others. Set-up happens by itself; `make` alone lists the commands.
 SHELL := /bin/sh
+# Make would expand a `$` in what it exports from the command line, since 4.4 also for each $(shell) below.
+unexport DIR TEMPLATE FROM TOPIC
 VENV := .venv
 BIN := $(VENV)/$(if $(filter Windows_NT,$(OS)),Scripts,bin)
 PY := $(BIN)/python
@@ -83,9 +85,10 @@ demo: $(BINARY) ##* three sidecars on this machine meet by a topic's name and ta
 	@build/need.sh node
 	@$(WITH_CHOSEN_BINARY) node host-example/node/demo.mjs
 
+chat: export CHAT_TOPIC := $(value TOPIC)
 chat: $(BINARY) ## TOPIC=name [TICKET=...] [DHT=host:port]: talk in a topic from the terminal
 	@build/need.sh node
-	@$(WITH_CHOSEN_BINARY) node host-example/node/chat.mjs "$(TOPIC)" $(TICKET) $(addprefix --dht=,$(DHT))
+	@$(WITH_CHOSEN_BINARY) node host-example/node/chat.mjs "$$CHAT_TOPIC" $(TICKET) $(addprefix --dht=,$(DHT))
 
 host-example/%/node_modules/.package-lock.json: host-example/%/package-lock.json
 	@build/need.sh node

@@ -18,8 +18,6 @@ packages: $(or $(GIVEN),$(PLATFORMS:%=dist/%/start),$(BINARY) $(PACKED_ONE_FILE)
 npm-packages: $(or $(GIVEN),$(BINARY)) ##* only the two packages that a Node app installs, in dist/npm-packages
 	@$(PACKER) build/packages.py dist/npm-packages $(or $(GIVEN),$(dir $(BINARY))) --only-npm
 
-# Make would expand a `$` in what it exports from the command line.
-unexport DIR TEMPLATE
 new: export NEW_DIR := $(value DIR)
 new: export NEW_TEMPLATE := $(value TEMPLATE)
 new: ##* DIR=../my-app [TEMPLATE=react|tauri|node|python]: a project of your own, installed and ready to start
@@ -52,7 +50,6 @@ ifeq ($(origin FROM),undefined)
 else
 	@build/publish.sh --from "$$PUBLISH_FROM"
 endif
-unexport FROM
 
 dist/%/start: $(CAN_BUILD) $(SOURCES)
 	build/freeze_for.sh $*

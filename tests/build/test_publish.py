@@ -188,7 +188,7 @@ def test_the_layout_of_the_folder_does_not_matter(clone, artifacts):
     assert collect(clone, clone / "dist") == nested
 
 
-@pytest.mark.parametrize("name", ["", "no such folder", "Makefile"])
+@pytest.mark.parametrize("name", ["", "no such folder", "Makefile", "$5 $(app"])
 def test_what_is_not_a_folder_is_refused(refusal, name):
     assert f'FROM="{name}" is not a folder' in refusal(name)
 
