@@ -58,6 +58,37 @@ async def test_whoever_waits_until_all_is_sent_can_quit(town, monkeypatch, relea
     assert not await unsent(ben)
 
 
+@in_town
+async def test_the_comparisons_of_a_node_share_their_memory_and_give_it_back(town, monkeypatch):
+    monkeypatch.setattr(unsent_module, "STEP_ROWS", 10)
+    monkeypatch.setattr(unsent_module, "MAX_COMPARED", 60)
+    compare, contexts, running, held = unsent_module.Unsent._compare, set(), [], []
+
+    def watched(self, positions, until):
+        contexts.add(self._context)
+        running.append(len(positions))
+        held.append(sum(running))
+        try:
+            return (yield from compare(self, positions, until))
+        finally:
+            running.remove(len(positions))
+
+    ben = await founder(town)
+    ada = await guest(town, ben)
+    await sleep(30)
+    monkeypatch.setattr(unsent_module.Unsent, "_compare", watched)
+    await write_offline(ben, 100)  # to the history and to the state
+    assert not (await ben.call("topic.sync", sent=True))["unsent"]
+    assert await holdings(ada) == (100, 100)
+    assert 60 <= max(held) <= 60 + 2 * 10
+
+    await write_offline(ben, 100)
+    while not running:
+        await sleep(0.001)
+    await ben.call("topic.leave")
+    assert [one.compared_entries for one in contexts] == [0] * len(contexts)
+
+
 CHANGES = {
     "message": lambda ada, _: send(ada, {}),
     "retraction": lambda ada, name: ada.call("topic.retract", message_id=name),

@@ -117,6 +117,7 @@ class NodeContext(Struct, eq=False):
     services: list[Service] = field(default_factory=list)
     # Services call this signal when our addresses or our home relay may have changed.
     check_addresses: Signal[[]] = field(default_factory=Signal)
+    compared_entries: int = 0  # So many positions are held by the comparisons of all topics' ``Unsent``.
 
     def add(self, service: _ServiceT) -> _ServiceT:
         """Append a service to the list and return it."""

@@ -135,7 +135,7 @@ class LocalCopy(ABC):
         for key in (self, self.store, self.unsent):
             self._context.timer_queue.cancel(key)
         self.catch_up.release()
-        self.unsent.news.ring()
+        self.unsent.close()
         async with self._lock:
             await self.store.database.writer.drained()
             self.store.is_readable = False  # A late call must not open the file again.

@@ -23,7 +23,8 @@ NEXT_PEER_S = 0.5  # One neighbour's answer is enough, so each further one is as
 # more rarely, except for the second after it has fetched or offered something.
 EAGER_S, STIRRED_S = 20.0, 5.0
 STEP_ROWS, STEP_S = 256, 0.002
-MAX_COMPARED = 16_384  # One comparison holds about this many positions in memory.
+# All comparisons together hold about this many positions in memory. Each may hold those of one step.
+MAX_COMPARED = 16_384
 SAVED_ROWS = 4_096  # Reading fewer rows of others again after a restart is cheaper than a commit.
 
 OwnRows = tuple[list[tuple[int, bytes]], int]
@@ -163,6 +164,11 @@ class Unsent:
         self._holders = Holders()
         self._copy.save_sent(0, b"")
 
+    def close(self) -> None:
+        """End the comparison, and wake whoever waits for it."""
+        self._steps, self._handovers = None, {}
+        self.news.ring()
+
     def _is_eager(self, peer: EndpointId, now: float) -> bool:
         stirred_until = self._stirred_at.get(peer, -inf) + STIRRED_S
         return now < max(self._awaited_until, self._began_at + EAGER_S, stirred_until)
@@ -202,12 +208,19 @@ class Unsent:
             self._book(wait_s)
 
     def _work(self) -> Iterator[float]:
-        store = self._copy.exchange.store
-        while (until := self._sent) < (last := store.last):
-            positions = set[bytes]()
-            while until < last and len(positions) < MAX_COMPARED:
+        while self._sent < (last := self._copy.exchange.store.last):
+            yield from self._work_towards(last)
+            yield STEP_S if self._sent < last else QUIET_S
+
+    def _work_towards(self, last: int) -> Iterator[float]:
+        """Compare as many of the next entries as the memory allows."""
+        context, until, positions = self._context, self._sent, set[bytes]()
+        try:
+            while until < last and (not positions or context.compared_entries < MAX_COMPARED):
                 own, until = self._read(until)
-                positions.update(position for _, position in own)
+                new = {position for _, position in own} - positions
+                positions |= new
+                context.compared_entries += len(new)
                 yield STEP_S
             if positions and (peer := (yield from self._compare(positions, until))):
                 self._note_holder(peer, until)
@@ -215,7 +228,8 @@ class Unsent:
                 yield from self._copy.mark_shown(peer, positions)
             self._advance(until, is_news=bool(positions))
             self._handovers = {}
-            yield STEP_S if until < last else QUIET_S
+        finally:
+            context.compared_entries -= len(positions)
 
     def _compare(self, positions: set[bytes], until: int) -> Generator[float, None, EndpointId | None]:
         """Return the first neighbour to show all of these entries that are left, or None if none is left."""
