@@ -6,7 +6,8 @@ from typing import Any
 
 QUIET_FILES = 16  # So many files stay open besides the busy ones.
 # An opening takes up to 1 ms. A file that needs so many in a short time is busy, and worth its memory.
-BUSY_OPENINGS = 4
+# Meeting a neighbour takes fewer, or sixty groups would keep 6 MB more open for nothing.
+BUSY_OPENINGS = 16
 
 
 class OpenFiles(dict[Any, None]):
