@@ -33,11 +33,13 @@ class PastEvent(NamedTuple):
 class EventHistory:
     """A queue of sent events; ``bytes`` is the sum of their sizes."""
 
-    __slots__ = ("_count", "_pieces", "bytes")
+    __slots__ = ("_count", "_ends", "_oldest_at", "_pieces", "bytes")
 
     def __init__(self, told: Iterable[PastEvent] = ()) -> None:
         # Events are packed back to back into these buffers. No buffer is ever empty.
         self._pieces: deque[bytearray] = deque()
+        self._ends: deque[int] = deque()  # So much of each buffer is used.
+        self._oldest_at = 0
         self._count = 0
         self.bytes = 0
         for one in told:
@@ -47,32 +49,36 @@ class EventHistory:
         return self._count
 
     def __iter__(self) -> Iterator[PastEvent]:
-        for piece in self._pieces:
-            at = 0
-            while at < len(piece):
+        at = self._oldest_at
+        for piece, end in zip(self._pieces, self._ends, strict=True):
+            while at < end:
                 seq, counts, size, length = _HEAD.unpack_from(piece, at)
                 at += _HEAD.size + length
                 yield PastEvent(seq, counts, bytes(piece[at - length : at]), size)
+            at = 0
 
     def append(self, told: PastEvent) -> None:
         """Append an event."""
         seq, counts, tail, size = told
-        if not self._pieces or len(self._pieces[-1]) >= PIECE_BYTES:
-            self._pieces.append(bytearray())
-        piece = self._pieces[-1]
-        piece += _HEAD.pack(seq, counts, size, len(tail))
-        piece += tail
+        packed = _HEAD.pack(seq, counts, size, len(tail)) + tail
+        if not self._pieces or self._ends[-1] + len(packed) > len(self._pieces[-1]):
+            # Buffers that grew and shrank would leave holes of all sizes in the heap.
+            self._pieces.append(bytearray(max(PIECE_BYTES, len(packed))))
+            self._ends.append(0)
+        at = self._ends[-1]
+        self._ends[-1] = end = at + len(packed)
+        self._pieces[-1][at:end] = packed
         self._count += 1
         self.bytes += size
 
     def forget(self) -> int:
         """Drop the oldest event; return its size."""
-        piece = self._pieces[0]
-        _, _, size, length = _HEAD.unpack_from(piece)
-        # This is cheap: deleting from the front of a bytearray usually just advances its start offset.
-        del piece[: _HEAD.size + length]
-        if not piece:
+        _, _, size, length = _HEAD.unpack_from(self._pieces[0], self._oldest_at)
+        self._oldest_at += _HEAD.size + length
+        if self._oldest_at == self._ends[0]:
             self._pieces.popleft()
+            self._ends.popleft()
+            self._oldest_at = 0
         self._count -= 1
         self.bytes -= size
         return int(size)
