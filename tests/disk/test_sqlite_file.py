@@ -18,7 +18,7 @@ from kukuri_sidecar.node.storage import sqlite_file, sqlite_scrub
 from kukuri_sidecar.node.storage.open_files import BUSY_OPENINGS, QUIET_FILES
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_file import CACHED_FILES, SqliteFile
-from kukuri_sidecar.node.storage.writer import MAX_OPEN_FILES, Writer
+from kukuri_sidecar.node.storage.writer import MAX_OPEN_FILES, MAX_READ_FILES, Writer
 
 SCHEMA = "CREATE TABLE rows (key BLOB UNIQUE, value BLOB); PRAGMA user_version = 1"
 
@@ -110,18 +110,18 @@ def test_sixty_quiet_rooms_keep_few_connections(writer, opened):
     assert [count(file) for file in files] == [1] * 120
 
 
-@pytest.mark.parametrize("use", [add, count])
-@pytest.mark.parametrize("number", [MAX_OPEN_FILES - 1, MAX_OPEN_FILES, MAX_OPEN_FILES + 1])
-def test_files_that_are_used_in_turn_come_to_stay_open(writer, opened, use, number):
-    files, pool = closed_files(writer, number), writer.writing if use is add else writer.reading
+@pytest.mark.parametrize(("use", "most"), [(add, MAX_OPEN_FILES), (count, MAX_READ_FILES)])
+@pytest.mark.parametrize("more", [-1, 0, 1])
+def test_files_that_are_used_in_turn_come_to_stay_open(writer, opened, use, most, more):
+    files, pool = closed_files(writer, most + more), writer.writing if use is add else writer.reading
     for file in files * BUSY_OPENINGS:
         use(file)
-    assert len(pool) == min(number, MAX_OPEN_FILES)
+    assert len(pool) == min(len(files), most)
     pool.age()
     opened.clear()
     for file in files:
         use(file)
-    assert bool(opened) == (number > MAX_OPEN_FILES)
+    assert bool(opened) == (more > 0)
 
 
 def test_openings_that_are_far_apart_make_no_file_busy(writer):

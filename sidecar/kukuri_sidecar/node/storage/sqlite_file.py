@@ -285,7 +285,7 @@ class SqliteFile:
 
     def _make_room_to_read(self) -> None:
         files = self._pool.reading
-        for other in files.surplus(self._pool.max_files):
+        for other in files.surplus(self._pool.max_read_files):
             # On Windows even a read-only connection flushes the log, if it is the last to close.
             if other._is_shared or (sys.platform == "win32" and other.is_dirty):
                 files.pop(other, None)

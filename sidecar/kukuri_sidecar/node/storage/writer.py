@@ -13,10 +13,12 @@ from kukuri_sidecar.net.worker_thread import Job, WorkerThread
 from kukuri_sidecar.node.storage.open_files import OpenFiles
 from kukuri_sidecar.node.storage.profile import Profile
 
-# For writing, and as many for reading. Each takes about 0.2 MB, and with 128 an app would pass 100 MB.
+# Each takes about 0.2 MB, and with 128 an app would pass 100 MB.
 MIN_OPEN_FILES = 32
 MAX_OPEN_FILES = 80
-KEEPER_OPEN_FILES = 256
+# A file opens much faster for reading, and one that is open for writing keeps its reader anyway.
+MAX_READ_FILES = 32
+KEEPER_OPEN_FILES = 256  # For writing, and as many for reading.
 DESCRIPTORS_PER_FILE = 12  # Up to six for writing and three for reading; the rest is left to others.
 
 _T = TypeVar("_T")
@@ -32,13 +34,14 @@ class Writer:
         self.write_cached: dict[Any, None] = {}
         self.read_cached: dict[Any, None] = {}
         self.max_files = _affordable(MAX_OPEN_FILES) if profile else MAX_OPEN_FILES
+        self.max_read_files = MAX_READ_FILES
         self.put: Callable[[Job], None] = WorkerThread("storage").put if profile else lambda job: job()()
         self.put_beside = WorkerThread("flush").put if profile else self.put
         self.on_bug: Callable[[Exception], None] = _raise
 
     def serve_keeper(self) -> None:
         """Keep more files open than an app has memory for."""
-        self.max_files = _affordable(KEEPER_OPEN_FILES)
+        self.max_files = self.max_read_files = _affordable(KEEPER_OPEN_FILES)
         self.writing.max_quiet = self.reading.max_quiet = self.max_files
 
     def submit(
