@@ -6,6 +6,7 @@ from base64 import b64encode
 
 import pytest
 
+from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.backup import unfetched
 from kukuri_sidecar.node.replication import unsent as unsent_module
 from peers import released
@@ -64,8 +65,11 @@ async def test_the_comparisons_of_a_node_share_their_memory_and_give_it_back(tow
     monkeypatch.setattr(unsent_module, "MAX_COMPARED", 60)
     compare, contexts, running, held = unsent_module.Unsent._compare, set(), [], []
 
+    began = Bell()
+
     def watched(self, positions, until):
         contexts.add(self._context)
+        began.ring()
         running.append(len(positions))
         held.append(sum(running))
         try:
@@ -83,8 +87,7 @@ async def test_the_comparisons_of_a_node_share_their_memory_and_give_it_back(tow
     assert 60 <= max(held) <= 60 + 2 * 10
 
     await write_offline(ben, 100)
-    while not running:
-        await sleep(0.001)
+    await began.next()
     await ben.call("topic.leave")
     assert [one.compared_entries for one in contexts] == [0] * len(contexts)
 
