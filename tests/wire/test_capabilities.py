@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kukuri_sidecar.wire.capabilities import (
@@ -22,10 +22,14 @@ def test_round_trip(capabilities: Capability) -> None:
     assert decode_capabilities(encode_capabilities(capabilities)) == capabilities
 
 
-@given(st.binary(max_size=64))
-def test_any_bytes_are_capabilities_or_nothing(trailer: bytes) -> None:
-    found = decode_capabilities(trailer)
-    assert found is None or trailer.startswith(b"\xe1SC")
+@pytest.mark.parametrize("start", [b"\xe1SC", b"\xe0SC", b"\xe1sC", b"\xe1Sc", b"\x00\xe1SC"])
+@given(rest=st.binary(max_size=64))
+@example(rest=b"\x01")
+@example(rest=b"\x01\x01")
+def test_any_bytes_are_capabilities_only_after_the_magic(start: bytes, rest: bytes) -> None:
+    trailer = start + rest
+    is_ours = start == b"\xe1SC" and len(rest) >= 2 and len(trailer) <= MAX_BYTES
+    assert (decode_capabilities(trailer) is not None) is is_ours
 
 
 def test_the_bytes_on_the_wire() -> None:

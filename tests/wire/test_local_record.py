@@ -1,9 +1,13 @@
 from __future__ import annotations
 
+import base64
 import struct
+from collections import Counter
 from contextlib import suppress
+from ipaddress import ip_address
 
 import dns.message
+import dns.rdatatype
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -56,14 +60,14 @@ def test_what_is_written_is_read(record: LocalRecord) -> None:
 @settings(max_examples=30)
 def test_dnspython_reads_the_same(record: LocalRecord) -> None:
     message = dns.message.from_wire(encode_record(record))
-    texts = [rdata.to_text() for rrset in message.additional for rdata in rrset]
-    assert sorted(texts) == sorted({address.host for address in record.addresses}, key=str) or len(
-        texts
-    ) == len(record.addresses)
-    assert (
-        message.answer[0].to_text().startswith("_irohv1._udp.local. 120 IN PTR aa")
-        or record.endpoint_id != ME
-    )
+    instance = base64.b32encode(record.endpoint_id).decode().rstrip("=").lower() + "._irohv1._udp.local."
+    pointer, *others = message.answer
+    assert pointer.to_text() == f"_irohv1._udp.local. 120 IN PTR {instance}"
+    assert {rrset.name.to_text() for rrset in others} == {instance}
+    assert {rrset.ttl for rrset in others + message.additional} == {120}
+    ports = {one.target: one.port for rrset in others if rrset.rdtype == dns.rdatatype.SRV for one in rrset}
+    found = [(ip_address(one.address), ports[rrset.name]) for rrset in message.additional for one in rrset]
+    assert Counter(found) == Counter((ip_address(host), port) for host, port in record.addresses)
 
 
 # Captured from a real node: iroh-mdns-address-lookup 0.6.1, swarm-discovery 0.6.6, tests/peers/iroh-peer
