@@ -219,6 +219,7 @@ class HyParView:
         for peer in self._policy.blocked:
             self._pending.pop(peer, None)
             self._holds.pop(peer, None)
+            self._asked.forget(peer)
             self.passive.remove(peer)
             if peer in self.active:
                 self._drop_active(peer, DownReason.EVICTED, out)

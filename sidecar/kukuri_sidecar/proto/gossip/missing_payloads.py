@@ -144,7 +144,9 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
 
     def cancel_graft(self, peer: EndpointId, message_id: MessageId, missing: MissingPayload) -> None:
         """Stop waiting for ``peer`` to answer our Graft. The payload remains missing."""
-        self._release(peer, message_id)
+        # A peer that has announced the payload again is still a source, which ``forget_peer`` must find.
+        if peer not in missing.sources:
+            self._release(peer, message_id)
         self._settle(missing)
 
     def fill(self) -> dict[str, tuple[int, int]]:

@@ -20,7 +20,15 @@ from kukuri_sidecar.proto.gossip.payload_cache import PayloadCache
 from kukuri_sidecar.proto.gossip.plumtree import PlumTree
 from kukuri_sidecar.proto.gossip.probe import Probe
 from kukuri_sidecar.proto.gossip.source_trees import SourceTrees
-from kukuri_sidecar.wire.gossip_messages import Gossip, GossipMessage, Graft, IHave, Prune, max_content_bytes
+from kukuri_sidecar.wire.gossip_messages import (
+    Disconnect,
+    Gossip,
+    GossipMessage,
+    Graft,
+    IHave,
+    Prune,
+    max_content_bytes,
+)
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 Accept = Callable[[TopicId, EndpointId, Gossip, float], bool]
@@ -114,6 +122,8 @@ class Topic:
                 is_newcomer = self.membership.is_newcomer(sender, message)
                 self.membership.received(sender, message, now, out)
                 self._settle(out, start, now)
+                if isinstance(message, Disconnect) and not message.alive:
+                    self._forget(sender)
                 if not is_newcomer and any(isinstance(effect, NeighborUp) for effect in out[start:]):
                     self.tree.offer_recent(sender, now)
                 return True
@@ -132,7 +142,7 @@ class Topic:
         self.membership.apply_policy(now, out)
         self._settle(out, start, now)
         for peer in blocked:
-            self.probe.forget(peer)
+            self._forget(peer)
 
     def shed(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
         """Evict ``peer`` if it is a neighbor."""
@@ -162,6 +172,11 @@ class Topic:
         if now >= self.probe.due:
             self.probe.on_deadline(now, self.membership, out)
 
+    def _forget(self, peer: EndpointId) -> None:
+        """Drop our reasons to dial a peer that has left or is blocked, even if it was no neighbor."""
+        self.tree.forget_promises(peer)
+        self.probe.forget(peer)
+
     def _settle(self, out: list[GossipEffect], start: int, now: float) -> None:
         """Tell PlumTree and the partition detector about the neighbor changes in ``out[start:]``."""
         for effect in out[start:]:
@@ -172,9 +187,7 @@ class Topic:
                 self.tree.neighbor_down(effect.peer, now, out)
                 if effect.reason is DownReason.CONNECTION_LOST:
                     self.tree.cut_off()
-                if effect.reason is DownReason.LEFT:
-                    self.probe.forget(effect.peer)
-                else:
+                if effect.reason is not DownReason.LEFT:
                     self.probe.remember(effect.peer, None, now)
                 if not self.membership.active:
                     self.probe.lonely(now)
