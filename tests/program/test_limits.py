@@ -29,6 +29,7 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 
 OF_ONE = """
     node.account.fetching.MAX_UNREADABLE node.discovery.public_records.MAX_LISTED
+    node.discovery.publisher.MAX_REPEATS
     node.backup.archive.MAX_TOPICS node.backup.unfetched.MAX_COUNTED node.replication.unsent.MAX_COMPARED
     node.shared_state.replica.MAX_WRITERS
     proto.quic.full_packets.MAX_AWAITED proto.quic.bounded.MAX_FLIGHTS proto.quic.bounded.MAX_EXTRA_BYTES

@@ -6,7 +6,8 @@ A source (DHT, DNS, pkarr, ...) that can also store our record is called a sink.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Protocol
 
 import anyio
@@ -112,6 +113,7 @@ class Discovery:
         self._instants = instants
         self._running: list[_Running] = []
         self._public = PublicRecords()
+        self._races: list[Race] = []
         self._lives: dict[anyio.CancelScope, anyio.Event] = {}  # Also those of sources that are stopping.
         self._tasks: TaskGroup | None = None
         # Query statistics are kept here, so that they survive when a discovery source is recreated.
@@ -142,6 +144,8 @@ class Discovery:
         for one in before:
             one.keeps_record = keeps_records or one.provider.name in names
             one.unwanted.set()
+            for race in self._races:
+                race.stop(one.provider.name, self.provider(one.provider.name))
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Run the background tasks of all discovery sources until cancelled."""
@@ -232,8 +236,8 @@ class Discovery:
 
         Returns {source name: error kind} for the failed sources. Cancelling the call stops the lookup.
         """
-        race = Race(endpoint_id, [one.provider for one in self._running], self.note_latency)
-        await race.run(self._telling(found, None), timeout_s=timeout_s)
+        with self._race(endpoint_id, [one.provider for one in self._running]) as race:
+            await race.run(self._telling(found, None), timeout_s=timeout_s)
         return race.errors
 
     async def resolve(
@@ -251,13 +255,13 @@ class Discovery:
         """
         providers = [one.provider for one in self._running]
         chosen = [one for one in providers if sources is None or one.name in sources]
-        race = Race(endpoint_id, chosen, self.note_latency)
         latest: dict[str, Discovered] = {}
 
         def keep(discovered: Discovered) -> None:
             latest[discovered.provenance] = discovered
 
-        await race.run(self._telling(keep, request_id), timeout_s=timeout_s, until_first=until_first)
+        with self._race(endpoint_id, chosen) as race:
+            await race.run(self._telling(keep, request_id), timeout_s=timeout_s, until_first=until_first)
         absent = [name for name in sources or () if name not in {one.name for one in chosen}]
         errors = race.errors | dict.fromkeys(absent, Offline.kind)
         if not latest:
@@ -297,6 +301,15 @@ class Discovery:
     @property
     def _publishers(self) -> list[RecordPublisher]:
         return [one.publisher for one in self._running if one.publisher]
+
+    @contextmanager
+    def _race(self, endpoint_id: EndpointId, providers: Sequence[DiscoveryProvider]) -> Iterator[Race]:
+        """Yield a look-up that ``use`` keeps informed of the sources that stop."""
+        self._races.append(race := Race(endpoint_id, providers, self.note_latency))
+        try:
+            yield race
+        finally:
+            self._races.remove(race)
 
     def _make(self, source: Source) -> _Running:
         provider = source.make()

@@ -28,7 +28,7 @@ from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.own_line import LOOKUP_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.discovery.provider import Policy, Sink, disclosure_of, policy_of
-from kukuri_sidecar.node.discovery.public_records import PublicRecords
+from kukuri_sidecar.node.discovery.public_records import PublicRecords, places_of
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.endpoint_info import EndpointData
@@ -44,6 +44,8 @@ RETRY_MAX_S = 600.0
 # This timeout is generous: storing a record on the public DHT takes 2 to 10 s.
 PUBLISH_TIMEOUT_S = 60.0
 SOON_S = 4.0  # iroh's pkarr relay needs this long to grant another write.
+# Ours: a change that only some of a sink's servers have stored is repeated this often, with growing pauses.
+MAX_REPEATS = 3
 
 # If publishing fails with one of these error kinds, our record has not been sent to anyone.
 NOTHING_SENT = (Offline.kind, LimitReached.kind)
@@ -125,7 +127,8 @@ class RecordPublisher:
         # The last address record that left this process, as (contents, send time in Unix ms).
         self._sent: tuple[EndpointData, int] | None = None
         self._failures = 0
-        self._is_sending = False
+        self._repeats_left = MAX_REPEATS
+        self._is_sending = self._has_ended = False
         self._due = inf
         self._earlier = Bell()
         self._asked: list[anyio.Event] = []
@@ -148,14 +151,20 @@ class RecordPublisher:
 
     async def run(self) -> None:
         """Publish our address record at each scheduled time, until cancelled."""
-        while True:
-            while anyio.current_time() < self._due:
-                await self._earlier.next(deadline=self._due)
-            asked, self._asked = self._asked, []
-            self._due, self._is_sending = inf, True
-            self._last = await self._publish()
-            self._is_sending = False
-            for event in asked:
+        asked: list[anyio.Event] = []
+        try:
+            while True:
+                while anyio.current_time() < self._due:
+                    await self._earlier.next(deadline=self._due)
+                asked, self._asked = self._asked, []
+                self._due, self._is_sending = inf, True
+                self._last = await self._publish()
+                self._is_sending = False
+                for event in asked:
+                    event.set()
+        finally:
+            self._last, self._has_ended = Publication(self.name, False, 0, Offline.kind, None), True
+            for event in (*asked, *self._asked):
                 event.set()
 
     def disclosed(self) -> SinkDisclosure:
@@ -175,7 +184,11 @@ class RecordPublisher:
 
     def changed(self) -> None:
         """If our addresses have changed since we last published them, republish within a second."""
-        if self._own_data(self._publishing.policy) != self._published:
+        policy = self._publishing.policy
+        data = self._own_data(policy)
+        # With ``auto``, the data is empty only until the home relay is chosen.
+        must_withdraw = data == EndpointData() and policy != "auto" and not self._is_sending
+        if data != self._published or (must_withdraw and self._is_readable()):
             pause = DEBOUNCE_MIN_S + (DEBOUNCE_MAX_S - DEBOUNCE_MIN_S) * self._rng.random()
             self._advance(anyio.current_time() + (0.0 if self._publishing.is_urgent else pause))
 
@@ -194,17 +207,23 @@ class RecordPublisher:
 
     async def withdraw(self) -> None:
         """Try to withdraw our record by publishing empty data. Call this only after ``run`` has ended."""
-        if self._may_be_stored:
+        if self._may_be_stored or self._is_readable():
             await self._send(EndpointData())
 
     async def publish(self) -> Publication:
-        """Publish now and return the result."""
-        done = anyio.Event()
-        self._asked.append(done)
-        self._advance(anyio.current_time())
-        await done.wait()
+        """Publish now and return the result, which has the error ``offline`` if ``run`` ends first."""
+        if not self._has_ended:
+            done = anyio.Event()
+            self._asked.append(done)
+            self._advance(anyio.current_time())
+            await done.wait()
         assert self._last is not None  # noqa: S101 - ``run`` assigns ``_last`` before it sets ``done``
         return self._last
+
+    def _is_readable(self) -> bool:
+        """Return whether the sink may serve a record, also one from before its source was restarted."""
+        now, places = anyio.current_time(), places_of(self.name, disclosure_of(self._sink))
+        return any(place in places for place, _ in self._public.readable(self._instants.at_ms(now, now)))
 
     def _advance(self, due: float) -> None:
         if due < self._due:
@@ -215,9 +234,11 @@ class RecordPublisher:
         return self._publishing.interval_s * (SOONEST + (LATEST - SOONEST) * self._rng.random())
 
     async def _publish(self) -> Publication:
-        self._published = data = self._own_data(self._publishing.policy)
+        data = self._own_data(self._publishing.policy)
+        if data != self._published:
+            self._published, self._repeats_left = data, MAX_REPEATS
         is_empty = data == EndpointData()
-        if is_empty and not self._may_be_stored:
+        if is_empty and not (self._may_be_stored or self._is_readable()):
             self._failures = 0
             return Publication(self.name, False, 0, NoAddresses.kind, None)
         self._may_be_stored = True
@@ -227,6 +248,11 @@ class RecordPublisher:
             self._failures = 0
             self._may_be_stored = not is_empty
             pause = inf if is_empty else self._pause_s()
+            if self._repeats_left and disclosure_of(self._sink).failed:
+                pause = min(pause, SOON_S * 2 ** (MAX_REPEATS - self._repeats_left))
+                self._repeats_left -= 1
+            else:
+                self._repeats_left = 0
         else:
             self._failures += 1
             most_s = min(RETRY_MAX_S, self._publishing.interval_s)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, cast
 
 import anyio
 
-from kukuri_sidecar.errors import DialTimeout, InternalError, NoAddresses, SidecarError
+from kukuri_sidecar.errors import DialTimeout, InternalError, NoAddresses, Offline, SidecarError
 from kukuri_sidecar.net.own_line import LOOKUP_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.discovery.provider import Discovered, DiscoveryProvider
 from kukuri_sidecar.wire.ids import EndpointId
@@ -38,6 +38,7 @@ class Race:
         self._providers = providers
         self._on_latency = on_latency
         self._started_at = 0.0
+        self._asking: dict[str, anyio.CancelScope] = {}
         self.latency_s: dict[str, float] = {}
         self.errors: dict[str, str] = {}
 
@@ -53,11 +54,33 @@ class Race:
         with own_line().move_on_after(timeout_s, LOOKUP_ROUND_TRIPS) as limit:
             async with anyio.create_task_group() as tasks:
                 for provider in self._providers:
-                    tasks.start_soon(self._ask, provider, found, tasks.cancel_scope if until_first else None)
+                    end = tasks.cancel_scope if until_first else None
+                    tasks.start_soon(self._follow, provider.name, found, end)
         if limit.cancelled_caught:
             for provider in self._providers:
                 if provider.name not in self.latency_s:
                     self.errors.setdefault(provider.name, DialTimeout.kind)
+
+    def stop(self, name: str, successor: DiscoveryProvider | None) -> None:
+        """Stop asking a provider that was switched off, and ask its successor if it has one."""
+        if self._provider(name):
+            others = [one for one in self._providers if one.name != name]
+            self._providers = [*others, successor] if successor else others
+            if scope := self._asking.get(name):
+                scope.cancel()
+
+    def _provider(self, name: str) -> DiscoveryProvider | None:
+        return next((one for one in self._providers if one.name == name), None)
+
+    async def _follow(
+        self, name: str, found: Callable[[Discovered], None], end: anyio.CancelScope | None
+    ) -> None:
+        while provider := self._provider(name):
+            with anyio.CancelScope() as self._asking[name]:
+                await self._ask(provider, found, end)
+                return
+        if name not in self.latency_s:
+            self.errors[name] = Offline.kind
 
     async def _ask(
         self,

@@ -62,6 +62,7 @@ from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.relay_url import is_among
 
 # Beside a peer's connection of one ALPN we keep at most this many spares, enough for simultaneous dials.
 MAX_SPARE_CONNECTIONS = 3
@@ -274,7 +275,11 @@ class PeerPool(Service):
         """Apply a new configuration. If ``max_peers`` was lowered, disconnect the excess peers."""
         if avoids_foreign_relays(self._config) and not avoids_foreign_relays(config):
             self.absences.end_all()
-        self._config = config
+        before, self._config = self._config, config
+        if config.relay != before.relay:
+            for endpoint_id, peer in self._peers.items():
+                hosts, relays = self.book.hosts(endpoint_id), self.foreign_relays.usable(endpoint_id)
+                self._add_to_dials(endpoint_id, peer, hosts, relays)
         self._fit_tables()
         self._punches.configure(config)
         self._upgrades.upgrade_all()
@@ -440,15 +445,20 @@ class PeerPool(Service):
             if not peer.backoff.has_tried((*fresh, *fresh_relays)):
                 peer.backoff.note_tried((*fresh, *fresh_relays))
                 self.absences.has_news(hint.endpoint_id)
-            for dial in filter(None, (peer.dial, *peer.side_dials.values())):
-                for host in fresh if self._config.relay.mode != "only" else ():
-                    dial.add(host, is_trusted=self.book.is_vouched_for(hint.endpoint_id, host))
-                dial.add_relays(fresh_relays)
+            self._add_to_dials(hint.endpoint_id, peer, fresh, fresh_relays)
             if peer.connections or peer.leases:
                 self._upgrades.upgrade(hint.endpoint_id)
         if peer and peer.connections and origin in ("ticket", "bootstrap"):
-            self._doubt(peer, hint.hosts)
+            self._doubt(peer, hint)
         return bool(fresh or fresh_relays)
+
+    def _add_to_dials(
+        self, endpoint_id: EndpointId, peer: PeerRecord, hosts: Sequence[HostPort], relays: Sequence[str]
+    ) -> None:
+        for dial in filter(None, (peer.dial, *peer.side_dials.values())):
+            for host in hosts if self._config.relay.mode != "only" else ():
+                dial.add(host, is_trusted=self.book.is_vouched_for(endpoint_id, host))
+            dial.add_relays(relays)
 
     def note_named(self, *hints: PeerHint) -> None:
         """Record that a call of the host has named these peers, so that their dials may try our own relay."""
@@ -467,13 +477,16 @@ class PeerPool(Service):
         peer = self._peers.get(endpoint_id)
         return bool(peer and peer.connections and peer.connections[-1].heard_at < peer.doubted_at)
 
-    def _doubt(self, peer: PeerRecord, hosts: tuple[HostPort, ...]) -> None:
-        """Ping a connection that uses none of ``hosts``, and close it if the ping goes unanswered."""
-        connection = peer.connections[-1]
-        is_used = connection.address and HostPort(*connection.address) in hosts
-        if is_used or hosts in ((), peer.doubted_for):
+    def _doubt(self, peer: PeerRecord, hint: PeerHint) -> None:
+        """Ping a connection that goes elsewhere than ``hint``, and close it if the ping goes unanswered."""
+        connection, places = peer.connections[-1], hint.hosts or hint.relay_urls
+        if connection.address:
+            is_used = HostPort(*connection.address) in hint.hosts
+        else:
+            is_used = not hint.hosts and is_among(connection.relay_url or "", hint.relay_urls)
+        if is_used or places in ((), peer.doubted_for):
             return
-        peer.doubted_at, peer.doubted_for = anyio.current_time(), hosts
+        peer.doubted_at, peer.doubted_for = anyio.current_time(), places
         connection.hasten_ack()
 
         def judge(_: float) -> None:
@@ -801,12 +814,15 @@ class PeerPool(Service):
         self.reputation.conduct.disconnected(connection.peer, anyio.current_time())
         peer.connected_ms = peer.path = None
         peer.vanished_at = anyio.current_time() if reason.kind is LossKind.IDLE else -inf
-        peer.lost_relay = connection.relay_url
+        peer.lost_relay, peer.doubted_for = connection.relay_url, ()
         self._eviction.count_chosen(connection.peer)
         self._announce(connection.peer, PeerState.DISCONNECTED, reason.kind)
         drop_forgotten(self._peers, connection.peer, peer)
         # The peer no longer needs the connection that it dialled, but our host does.
-        if not peer.is_ours and reason.reason == CLOSE_GOODBYE and (GOSSIP_ALPN, HOST) in peer.leases:
+        is_needed = not peer.is_ours and reason.reason == CLOSE_GOODBYE and (GOSSIP_ALPN, HOST) in peer.leases
+        # The host has named a new place, which was not dialled because this connection seemed to work.
+        has_moved = peer.is_for_host and connection.heard_at < peer.doubted_at
+        if is_needed or has_moved:
             self.want(connection.peer)
 
     def moved(self, connection: Connection) -> None:

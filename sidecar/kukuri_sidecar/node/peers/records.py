@@ -31,9 +31,9 @@ class PeerRecord(Struct):
     is_ours: bool = False  # True if we dialled. A dial that only replaces a connection does not count.
     leases: dict[tuple[str, Hashable], None] = field(default_factory=dict)  # The keys are (ALPN, holder).
     lingers: bool = False  # True for a while after a lease on the gossip connection has ended.
-    # When the host last named addresses other than the connection's, and which ones.
+    # When the host last named addresses or relays other than the connection's, and which ones.
     doubted_at: float = -inf
-    doubted_for: tuple[HostPort, ...] = ()
+    doubted_for: tuple[HostPort | str, ...] = ()
     dial: Dial | None = None  # This is None unless a dial is in progress.
     side_dials: dict[str, Dial] = field(default_factory=dict)  # The running dials of other ALPNs.
     side_address: HostPort | None = None  # Where the last of those has reached the peer.
