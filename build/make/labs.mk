@@ -124,8 +124,11 @@ sim-dht: $(CAN_TEST) ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core 
 	@$< $(@D) || echo "parsers will be fuzzed on CPython, at a fifth of the speed"
 
 ##@ Tests
-mutants: $(CAN_TEST) $(TINYBASE) ## [ONLY="backup freed"]: put faults into the sidecar and the clients: does make test notice each?
-	PYTHONPATH=tests $(PY) -m mutants.report $(ONLY)
+mutants: $(CAN_TEST) $(TINYBASE) ## [ONLY="backup freed"] [DRAW=50 IN="node/dht proto/dht" SEED=7]: put listed or random faults into the program: does make test notice each?
+	PYTHONPATH=tests $(PY) -m $(if $(DRAW),mutants.draw --count $(DRAW) $(SEED:%=--seed %) $(IN),mutants.report $(ONLY)) $(ARGS)
+
+reach: $(CAN_TEST) $(TINYBASE) $(DHT_JS) ## FILE=node/groups/hiding.py[:LINE]: the tests that run this source; the first call takes as long as make test
+	@PYTHONPATH=tests $(PY) -m mutants.reach "$(FILE)" $(ARGS)
 
 guards: $(CAN_TEST) $(TINYBASE) ## [ARGS="node/groups --diff main"] [ARGS="--kept --drop 60"]: the checks that never refuse anything in make test
 	PYTHONPATH=tests $(PY) -m mutants.guards $(ARGS)

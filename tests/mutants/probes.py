@@ -82,7 +82,6 @@ class Prober(ast.NodeVisitor):
 
 
 def instrument(package: Path, files: list[str], log: Path) -> list[Guard]:
-    """Replace only the byte code, so that lines keep their numbers and tests can still read the source."""
     guards: list[Guard] = []
     for file in dict.fromkeys([*files, "__init__.py"]):
         path = package / file
@@ -91,13 +90,16 @@ def instrument(package: Path, files: list[str], log: Path) -> list[Guard]:
             tree.body += ast.parse(RECORDER.format(log=str(log))).body
         else:
             Prober(file, guards).visit(tree)
-        code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
-        header = MAGIC_NUMBER + struct.pack(
-            "<3I", 0, int(path.stat().st_mtime), path.stat().st_size
-        )  # PEP 552
-        (cache := Path(cache_from_source(path))).parent.mkdir(exist_ok=True)
-        cache.write_bytes(header + marshal.dumps(code))
+        replace_byte_code(path, tree)
     return guards
+
+
+def replace_byte_code(path: Path, tree: ast.Module) -> None:
+    """Leave the source as it is, so that lines keep their numbers and tests can still read it."""
+    code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
+    header = MAGIC_NUMBER + struct.pack("<3I", 0, int(path.stat().st_mtime), path.stat().st_size)  # PEP 552
+    (cache := Path(cache_from_source(path))).parent.mkdir(exist_ok=True)
+    cache.write_bytes(header + marshal.dumps(code))
 
 
 def without(guard: Guard, source: str) -> str:
