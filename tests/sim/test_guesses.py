@@ -263,3 +263,10 @@ async def test_the_diagnosis_reaches_a_named_peer_that_has_come_to_our_relay(tow
     assert not is_connected(ada, ben)
     findings = (await ada.call("topic.diagnose", topic_id=topic))["findings"]
     assert findings[0]["code"] == "peer_not_in_room"
+
+
+@in_town
+async def test_an_address_of_a_family_that_we_lack_is_named_as_the_cause(town):
+    (ada,) = await started(town, NO_RELAY)
+    with pytest.raises(NoAddresses, match="IPv6"):
+        await ada.call("peer.connect", peer=f"{town.laptop().id}@[2001:db8::7]:4433")

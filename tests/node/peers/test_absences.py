@@ -259,3 +259,18 @@ async def test_the_answer_of_each_nudged_host_name_is_heard(world, monkeypatch):
         await anyio.sleep(PAUSE_MAX_S + 1)
     nudges.received([(ANSWER, address) for _, address in sent])
     assert sorted(heard) == [b"ada", b"ben"]
+
+
+@pytest.mark.parametrize("is_silent", [False, True])
+async def test_only_a_silent_announced_address_is_paused_and_nudged(world, monkeypatch, is_silent):
+    async def refuse(*_, **__):
+        raise Refused("full", code=2, reason="")
+
+    a, began = await world.node(), anyio.current_time()
+    if not is_silent:
+        monkeypatch.setattr(a.endpoint, "dial", refuse)
+    with pytest.raises(DialTimeout if is_silent else Refused):
+        await a.peers.meet(STRANGER)
+    assert a.peers.absences.claim_dial(STRANGER, began) != is_silent
+    await anyio.sleep(QUIET_S)
+    assert bool(a.endpoint.datagrams) == is_silent

@@ -26,8 +26,10 @@ from kukuri_sidecar.node.peers.dial_scheduler import (
 )
 from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.peers.sharing import GRACE_S
+from kukuri_sidecar.node.service import NetworkChange
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
+from kukuri_sidecar.wire.gossip_messages import ALPN
 from kukuri_sidecar.wire.ids import EndpointId
 from sim.nodes import Node, World, simulated_world, until
 
@@ -412,3 +414,25 @@ async def test_a_guest_that_comes_during_the_look_up_does_not_keep_our_place(wor
         assert host.peers.connected == 5
     assert host.peers.connection(friend.id)
     assert host.peers.connected == 5
+
+
+async def test_our_own_ticket_does_not_make_us_a_peer(world):
+    """An app may give every user the same list of bootstrap peers."""
+    a, b = await world.node(), await world.node()
+    for origin in ("ticket", "bootstrap", "gossip"):
+        assert not a.peers.learn(a.hint, origin)
+    await a.join(a.hint, b.hint)
+    assert a.peers.knows(b.id)
+    assert not a.peers.knows(a.id)
+
+
+@pytest.mark.parametrize("has_called_again", [False, True])
+async def test_after_a_lost_address_a_caller_is_dialled_unless_it_has_called_again(world, has_called_again):
+    a, b = await world.node(), await world.node()
+    await b.peers.connect(a.hint, 1)
+    a.peers.network_changed(NetworkChange.MOVED | NetworkChange.INTERFACE_LOST)
+    if has_called_again:
+        await b.endpoint.dial(a.id, [a.endpoint.address], ALPN, b.peers._enter, timeout_s=1)
+    await anyio.sleep(30)
+    assert len(a.endpoint.dials) == (0 if has_called_again else 1)
+    assert a.peers.connection(b.id).inbound == has_called_again
