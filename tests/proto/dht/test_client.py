@@ -241,6 +241,17 @@ def test_peers_stream_and_their_nodes_are_followed() -> None:
     assert (report.first_depth, [key_of(n.node_id) for n in report.closest]) == (0, [1, 3])
 
 
+@pytest.mark.parametrize("known", [0, 3])
+def test_one_given_node_is_asked_although_it_is_no_contact_and_nobody_else_is(known: int) -> None:
+    core, given = knowing(known), info(50)
+    core.do(GetPeers(ID, HERE, only=given))
+    ((to, query),) = core.queries()
+    assert to == given.addr
+    core.reply(to, query, given.node_id, token=b"t", nodes=(info(9),))
+    assert core.queries() == []
+    assert finished(core).report.answers == 1
+
+
 def test_an_immutable_value_ends_the_look_up() -> None:
     core = knowing(9)
     core.do(GetImmutable(ID, immutable_target(HELLO)))

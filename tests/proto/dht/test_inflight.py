@@ -44,6 +44,22 @@ def test_a_late_answer_counts_and_teaches_patience(rng: Random) -> None:
     assert flight.rtt.timeout_s > 0.9
 
 
+def test_late_answers_slow_our_queries_only_if_no_prompt_ones_come_between(rng: Random) -> None:
+    def pause_after(round_trips_s: list[float]) -> float:
+        flight, now = InFlight(rng), 0.0
+        for round_trip_s in round_trips_s:
+            asked = flight.open(addr(1), None, None, now)
+            flight.take(asked.tid, addr(1), now + round_trip_s)
+            now += round_trip_s + 0.01
+            flight.pace.sent(now)
+            if flight.pace.next_at > now:
+                return flight.pace.next_at - now
+        return 0.0
+
+    assert pause_after([0.05] + [2.0] * 100) > 0
+    assert pause_after([0.05, 2.0] * 100) == 0, "some nodes are slow, but our line is free"
+
+
 def test_after_a_nap_nobody_is_late_yet(rng: Random) -> None:
     flight = InFlight(rng)
     asked = flight.open(addr(1), None, None, 0.0)

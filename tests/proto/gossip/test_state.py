@@ -257,6 +257,24 @@ def test_fewer_neighbors_are_wanted_or_more() -> None:
     assert len(core.neighbors(TopicId(b"n" * 32))) == 5
 
 
+def test_neighbors_that_a_smaller_view_has_evicted_get_no_more_messages() -> None:
+    core = joined()
+    for number in range(1, 5):
+        got(core, number, Join(None))
+    core.handle(SetActiveView(2), 0.0)
+    effects = core.handle(broadcast(b"hi"), 0.0) + core.on_deadline(1.0)
+    sends = [send for send in of_type(effects, Send) if isinstance(send.message, Gossip | IHave)]
+    assert len(core.neighbors(TOPIC)) == 2
+    assert {peer for send in sends for peer in send.to} == set(core.neighbors(TOPIC))
+
+
+@pytest.mark.parametrize("busy", [TOPIC, OTHER_TOPIC], ids=["first", "last"])
+def test_the_use_of_a_limit_per_topic_is_that_of_the_fullest_topic(busy: TopicId) -> None:
+    core = joined(TOPIC, OTHER_TOPIC)
+    core.handle(JoinTopic(busy, peers([1, 2, 3])), 0.0)
+    assert core.fill()["gossip.joining"][0] == 3
+
+
 def test_a_blocked_peer_is_dropped_and_not_heard() -> None:
     core = joined()
     got(core, 1, Join(None))
