@@ -314,3 +314,30 @@ async def test_only_the_interfaces_that_were_named_are_used(room: Room) -> None:
         tasks.cancel_scope.cancel()
     async with b.running():
         assert b.network._multicast.links == (ETHERNET,)  # not on a link where we have no address
+
+
+async def test_a_lookup_outlasts_the_goodbye_of_the_one_it_has_found(room: Room) -> None:
+    a, b, c = room.laptop(1), room.laptop(2), room.laptop(3)
+
+    async def one_leaves_and_another_comes() -> None:
+        async with b.running():
+            await anyio.sleep(PATIENCE_S / 4)
+        await anyio.sleep(PATIENCE_S / 4)
+        async with c.running():
+            await anyio.sleep(PATIENCE_S / 4)
+
+    async with a.running(), anyio.create_task_group() as tasks:
+        tasks.start_soon(one_leaves_and_another_comes)
+        assert await finds(a, b.id) == [Discovered(b.id, (b.address,), (), "local")]
+        assert a.found == [b.id, c.id]
+
+
+async def test_it_is_deaf_only_while_its_own_datagrams_do_not_come_back(room: Room) -> None:
+    a = room.laptop(1)
+    assert not a.network.facts().is_deaf  # health may ask before the source runs
+    async with a.running() as network:
+        for is_plugged in (True, False, True):
+            room.cable.is_plugged = is_plugged
+            network.network_changed()
+            await anyio.sleep(60)
+            assert network.facts().is_deaf is not is_plugged

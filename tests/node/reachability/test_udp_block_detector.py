@@ -123,6 +123,16 @@ def test_one_refusal_among_many_datagrams_is_no_firewall() -> None:
         assert world.look(sent=5 + count, denied=count) is Udp.WORKS
 
 
+@pytest.mark.parametrize("success", ["sent", "received"])
+def test_refusals_count_only_since_the_last_success(success: str) -> None:
+    world = World()
+    world.look(sent=5, received=5)
+    world.look(denied=MIN_DENIED, **{success: 6})
+    assert world.look() is Udp.WORKS
+    assert world.look(denied=2 * MIN_DENIED - 1) is Udp.WORKS
+    assert world.look(denied=2 * MIN_DENIED) is Udp.BLOCKED
+
+
 def test_time_in_which_we_slept_is_no_silence() -> None:
     world = World()
     world.look(sent=3, received=3)
