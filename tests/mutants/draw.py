@@ -51,7 +51,8 @@ def nearest(reach: Reach, fault: Fault) -> tuple[list[str], int]:
     """Return the tests that fit into the time, and how many reach the fault."""
     tests = {name: one for name, one in reach.tests_of(fault.file, fault.line).items() if not one.has_failed}
     chosen, files, left_s = [], set(), NEAREST_S
-    for name, test in tests.items():
+    # The tests that have changed last go first, as they may have been written for this fault.
+    for name, test in sorted(tests.items(), key=lambda one: one[0] not in reach.runs[-1].tests):
         file = name.partition("::")[0]
         if (cost_s := test.seconds + COLLECTING_S * (file not in files)) <= left_s:
             chosen.append(name)
