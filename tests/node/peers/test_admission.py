@@ -13,6 +13,7 @@ from kukuri_sidecar.errors import Refused
 from kukuri_sidecar.events import ProviderRequestEvent
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.admission import ANSWER_S, MAX_KEPT, PeerAdmission, Visitor
+from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.providers.registry import MAX_QUESTIONS, ProviderRegistry
 from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.ticket import decode_ticket
@@ -167,3 +168,14 @@ async def test_whoever_cannot_wait_is_sent_away(world: World, events: int) -> No
         visitor.stream_reset(connection, stream_id, 0)
     await anyio.lowlevel.checkpoint()
     assert connection.is_closed is (events > MAX_KEPT)
+
+
+@pytest.mark.parametrize("pinned", [False, True])
+async def test_the_host_is_not_asked_about_a_peer_that_it_has_pinned(world, pinned):
+    a, b = await world.node(), await world.node()
+    host = Host(a.peers.admission.registry, None, after_s=None)
+    a.peers.opinions.set(b.id, Opinion(pinned=pinned))
+    await a.join()
+    await b.join(a.hint)
+    await anyio.sleep(ANSWER_S / 2)
+    assert (bool(host.asked), bool(a.neighbors())) == (not pinned, pinned)

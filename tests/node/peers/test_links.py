@@ -181,3 +181,32 @@ async def test_a_closed_link_is_freed_without_the_garbage_collector(pair):
         assert link() is None
     finally:
         gc.enable()
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("end", ["link", "topic", "last frame"])
+async def test_our_waiting_payloads_are_sent_before_their_stream_ends(pair, end):
+    a, b = pair
+    link = a.peers.links.get(b.id)
+    for reads in (True, False):  # The second acknowledgement is overdue, so payloads wait in the link.
+        link.connection.reads = reads
+        link.write(TOPIC, b"timed")
+        await anyio.sleep(1)
+    while not link.held.size:
+        assert link.write(TOPIC, bytes(4_000), is_payload=True)
+    assert link.write(TOPIC, b"our own", is_payload=True)
+    sent, send = bytearray(), link.connection.send
+
+    def note_and_send(stream_id, data, **options):
+        sent.extend(data)
+        send(stream_id, data, **options)
+
+    link.connection.send = note_and_send
+    if end == "link":
+        link.finish()
+    elif end == "topic":
+        link.finish_topic(TOPIC)
+    else:
+        link.queue(Frame(TOPIC, b"", is_last=True))
+        link.flush(anyio.current_time())
+    assert sent.count(b"our own") == 1

@@ -8,9 +8,11 @@ from random import Random
 import anyio
 import pytest
 
+from kukuri_sidecar.events import PeerStateEvent
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.path_upgrades import LOOK_S, REPLACE_AFTER_S
 from kukuri_sidecar.wire.addr import PeerHint, SocketAddr
+from kukuri_sidecar.wire.gossip_messages import ALPN
 from sim.nodes import World, simulated_world, until
 
 pytestmark = pytest.mark.anyio
@@ -67,3 +69,27 @@ async def test_a_plain_node_that_came_through_a_relay_is_dialled_and_the_relay_l
     assert ours.received == [b"theirs %d" % number for number in range(100)]
     assert rust.received == [b"ours %d" % number for number in range(100)]
     assert ours.neighbors() == rust.neighbors() == 1
+
+
+async def test_a_connected_peer_is_not_reported_as_connecting_while_it_is_dialled_directly(world):
+    theirs, ours = await world.node(), await world.node()
+    theirs.endpoint.relays[RELAY] = BEHIND_RELAY
+    world.net.at[BEHIND_RELAY] = ours.endpoint
+    await ours.join()
+    await theirs.join(PeerHint(ours.id, (), (RELAY,)))
+    await until(lambda: any(one.path == "direct" for one in ours.endpoint.connections))
+    assert {one.state for one in ours.events if isinstance(one, PeerStateEvent)} == {"connected"}
+
+
+async def test_no_better_path_is_sought_for_a_connection_that_was_replaced(world):
+    ours, theirs = await world.node(), await world.node()
+    ours.endpoint.relays[RELAY] = BEHIND_RELAY
+    world.net.at[BEHIND_RELAY] = theirs.endpoint
+    await ours.peers.connect(PeerHint(theirs.id, (), (RELAY,)), 5)
+    await anyio.sleep(REPLACE_AFTER_S)
+    (spare,), tried = ours.endpoint.connections, []
+    spare.try_addresses = tried.append
+    await ours.endpoint.dial(theirs.id, [theirs.endpoint.address], ALPN, ours.peers._enter, timeout_s=1)
+    assert (spare.path, spare.is_closed) == ("relay", False)
+    ours.peers._upgrades.upgrade_all()
+    assert tried == []

@@ -10,6 +10,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import DialTimeout, LimitReached, NoAddresses, Refused
+from kukuri_sidecar.events import PeerStateEvent
 from kukuri_sidecar.net.connection import NOBODY
 from kukuri_sidecar.node.discovery.provider import Discovered, DiscoveryProvider
 from kukuri_sidecar.node.discovery.race import Race
@@ -436,3 +437,18 @@ async def test_after_a_lost_address_a_caller_is_dialled_unless_it_has_called_aga
     await anyio.sleep(30)
     assert len(a.endpoint.dials) == (0 if has_called_again else 1)
     assert a.peers.connection(b.id).inbound == has_called_again
+
+
+# --- the states that the host is told -----------------------------------------------------------------------
+
+
+def states(node):
+    return [(one.state, one.reason) for one in node.events if isinstance(one, PeerStateEvent)]
+
+
+async def test_a_failed_dial_is_reported_as_disconnected_with_its_cause(world):
+    a, b = await world.node(connect={"timeout_ms": 1_000}), await world.node()
+    del world.net.at[b.endpoint.address]
+    with pytest.raises(DialTimeout) as failure:
+        await a.peers.connect(b.hint, 5)
+    assert states(a) == [("connecting", None), ("disconnected", failure.value.kind)]

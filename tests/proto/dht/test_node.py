@@ -98,6 +98,17 @@ def test_a_new_node_fills_its_far_buckets_next() -> None:
     assert core.told(LookupFinished) == []  # internal lookups cause no events
 
 
+def test_each_refresh_of_a_bucket_looks_for_another_id_in_it() -> None:
+    """With a fixed target, all nodes would fill their far buckets with the same few contacts."""
+    targets = set()
+    for seed in range(4):
+        core = Wired(seed=seed).quiet().know(info(key("1")))
+        core.engine._walk_into(0, core.now)
+        core.do(AddNodes(()))  # Any input makes the core hand out its datagrams.
+        targets |= {query.args.target for _, query in core.queries(krpc.FindNodeQuery)}
+    assert [shared_bits(key_of(target), key_of(OWN)) for target in targets] == [0] * 4
+
+
 def test_when_nobody_answers_fresh_addresses_are_wanted_ever_more_seldom() -> None:
     core = Wired(bootstrap=[addr(900)])
     core.run(3_600.0)
