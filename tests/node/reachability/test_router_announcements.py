@@ -1,5 +1,6 @@
-"""The listener for the router's announcements survives what only Windows reports as an error."""
+"""The listener for the router's announcements survives errors of its socket."""
 
+import errno
 import socket
 from unittest.mock import Mock
 
@@ -40,3 +41,19 @@ async def test_a_large_datagram_does_not_end_it(monkeypatch):
     with anyio.move_on_after(30) as scope:
         await mapping._listen_once("127.0.0.1", "127.0.0.1")
     assert heard == sizes
+
+
+@pytest.mark.anyio
+async def test_a_socket_that_cannot_be_opened_is_tried_again_after_a_pause(monkeypatch):
+    tried_at = []
+
+    def refuse(*_):
+        assert anyio.current_time() not in tried_at, "this loop would freeze the node"
+        tried_at.append(anyio.current_time())
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    mapping = port_mapping.PortMapping(Mock(), Mock(), Mock())
+    with monkeypatch.context() as patch, anyio.move_on_after(2.5 * port_mapping.REST_S):
+        patch.setattr(socket, "socket", refuse)
+        await mapping._listen("127.0.0.1", "127.0.0.1")
+    assert len(tried_at) > 1

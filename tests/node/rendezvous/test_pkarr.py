@@ -194,3 +194,30 @@ async def test_changes_of_the_network_do_not_refill_the_budget(begin):
             ada.join(number).service.network_changed(NetworkChange.MOVED)
             await anyio.sleep(6)
         assert PUTS_BURST <= world.requests["PUT"] <= PUTS_BURST + 3
+
+
+async def test_nothing_is_written_while_the_home_relay_is_being_chosen(begin):
+    async with begin() as world:
+        ada = world.member()
+        ada.home.url, ada.home.is_choosing = None, True
+        ada.join()
+        await anyio.sleep(10)
+        assert world.requests["PUT"] == 0
+        ada.home.url, ada.home.is_choosing = "https://one.test/", False
+        await anyio.sleep(10)
+        assert entries_in(KEYS, world.packets[KEY]) == [Entry(ada.own_id, ada.home.url)]
+
+
+@pytest.mark.parametrize("is_displaced", [False, True])
+async def test_we_count_as_findable_across_an_epochs_end_but_not_once_displaced(begin, is_displaced):
+    """A resting group goes back to the DHT as soon as it is not findable here."""
+    async with begin(hour=2 if is_displaced else -0.01) as world:
+        ada = world.member().join()
+        await anyio.sleep(10)
+        assert ada.service.leads_to_us(topic())
+        ada.is_record_due = True  # This holds back the next write.
+        if is_displaced:
+            world.packets[KEY] = roster_packet(KEYS, GONE, 1 << 62, bytes(32))
+        await anyio.sleep(HOUR_S / 3)
+        assert [one.is_listed for one in ada.service.progress(topic()).values()] == [False]
+        assert ada.service.leads_to_us(topic()) is not is_displaced

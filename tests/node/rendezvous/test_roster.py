@@ -181,3 +181,12 @@ async def test_silent_addresses_cause_few_reads(
             await anyio.sleep(5)
             one.roster.unanswered(is_new)
         assert one.counters.lookups == reads
+
+
+async def test_only_the_lookup_that_finds_a_member_is_timed(rng: Random) -> None:
+    async with topic(rng) as (_, join):
+        settled, reader = join(), join(has_relay=False)
+        await anyio.sleep(HOUR_S)
+        asked_at = anyio.current_time()
+        assert await reader.after_a_silent_address() == [settled.id]
+        assert 0 < reader.roster.stopwatch.elapsed_s() <= anyio.current_time() - asked_at
