@@ -2,6 +2,7 @@
 
 import json
 import os
+import posixpath
 import re
 import shutil
 import subprocess
@@ -14,6 +15,7 @@ from site_links import dead_links
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 OUT = ROOT / ".cache/docs"
+CONTENTS = "docs/contents.md"
 PICTURES = (".png", ".svg")
 GENERATED = {
     "Node client": "client",
@@ -38,9 +40,9 @@ def main() -> int:
     pages, site = OUT / "pages", OUT / "site"
     for folder in (pages, site):
         shutil.rmtree(folder, ignore_errors=True)
-    tabs = navigation((ROOT / "README.md").read_text("utf-8"))
+    tabs = navigation((ROOT / CONTENTS).read_text("utf-8"))
     names = subprocess.check_output(["git", "ls-files", "*.md"], cwd=ROOT, text=True).splitlines()
-    problems = [f"{name}: not in the README's tables" for name in unlisted(names, tabs)]
+    problems = [f"{name}: not in the tables of {CONTENTS}" for name in unlisted(names, tabs)]
     problems += [f"{name}: {what}" for name in names for what in copy_page(ROOT, name, pages)]
     write_references(pages / "reference")
     shutil.copy(HERE / "site.css", pages)
@@ -58,21 +60,24 @@ def main() -> int:
     return 1 if problems else 0
 
 
-def navigation(readme: str) -> Tabs:
-    """Return the pages by title, by row and by table of the README's section "Documentation"."""
-    section = readme.partition("\n## Documentation\n")[2].partition("\n## ")[0]
+def navigation(contents: str) -> Tabs:
+    """Return the pages' paths from the root, by title, by row and by table of the page of contents."""
+    folder = posixpath.dirname(CONTENTS)
     return {
         tab: {
-            row: dict(re.findall(r"\[(.+?)\]\((.+?)\)", links))
+            row: {
+                title: posixpath.normpath(f"{folder}/{link}")
+                for title, link in re.findall(r"\[(.+?)\]\((.+?)\)", links)
+            }
             for row, links in re.findall(r"\| (.+?) \|(.*)", rows)
         }
-        for tab, rows in re.findall(r"\| (.+?) \|.*\n\|[-|]+\n((?:\|.*\n)+)", section)
+        for tab, rows in re.findall(r"\| (.+?) \|.*\n\|[-|]+\n((?:\|.*\n)+)", contents)
     }
 
 
 def unlisted(names: list[str], tabs: Tabs) -> list[str]:
     listed = {name for rows in tabs.values() for pages in rows.values() for name in pages.values()}
-    return sorted(set(names) - listed - {"README.md"})
+    return sorted(set(names) - listed - {"README.md", CONTENTS})
 
 
 def nav_setting(tabs: Tabs) -> list[object]:
@@ -80,7 +85,7 @@ def nav_setting(tabs: Tabs) -> list[object]:
         return [{title: entries(one) if isinstance(one, dict) else one} for title, one in tree.items()]
 
     developers = next(iter(tabs.values()))
-    developers["Learn"] = {"Overview": "README.md", **developers["Learn"]}
+    developers["Learn"] = {"Overview": "README.md", **developers["Learn"], "Contents": CONTENTS}
     generated = {title: f"reference/{name}.md" for title, name in GENERATED.items()}
     tabs["Reference"]["API"] |= generated
     return entries(dict(tabs))

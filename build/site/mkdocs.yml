@@ -1,4 +1,4 @@
-# Zensical reads this, in .cache/docs. make_site.py adds `nav`, from the tables in the README.
+# Zensical reads this, in .cache/docs. make_site.py adds `nav`, from the tables in docs/contents.md.
 site_name: kukuri-sidecar
 docs_dir: pages
 site_dir: site

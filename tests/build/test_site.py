@@ -7,18 +7,13 @@ import pytest
 
 from peers.sidecar import ROOT
 
-README = """
-## Documentation
+CONTENTS = """# Contents
+
+A link outside the tables, such as [C]({up}CHANGELOG.md), lists no page.
 
 | Tab | Pages |
 |---|---|
-| Learn | [B](SECURITY.md) · [A](docs/relays.md) |
-
-## Other
-
-| Table | Pages |
-|---|---|
-| Row | [C](CHANGELOG.md) |
+| Learn | [B]({up}SECURITY.md) · [A]({up}docs/relays.md) |
 """
 
 
@@ -28,12 +23,11 @@ def site(monkeypatch: pytest.MonkeyPatch) -> dict:
     return runpy.run_path(str(ROOT / "build/site/make_site.py"))
 
 
-def test_a_page_outside_the_tables_of_the_readme_is_found(site: dict) -> None:
-    tabs = site["navigation"](README)
+def test_a_page_outside_the_tables_of_contents_is_found(site: dict) -> None:
+    tabs = site["navigation"](CONTENTS.format(up="../"))
     assert [*tabs["Tab"]["Learn"].items()] == [("B", "SECURITY.md"), ("A", "docs/relays.md")]
-    assert site["unlisted"](["README.md", "SECURITY.md", "CHANGELOG.md", "docs/relays.md"], tabs) == [
-        "CHANGELOG.md"
-    ]
+    names = ["README.md", "docs/contents.md", "SECURITY.md", "CHANGELOG.md", "docs/relays.md"]
+    assert site["unlisted"](names, tabs) == ["CHANGELOG.md"]
 
 
 def test_links_to_sources_become_paths_and_pictures_are_copied(site: dict, tmp_path: Path) -> None:

@@ -62,9 +62,9 @@ def workspace(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @pytest.fixture(scope="module")
 def built(workspace: Path) -> str:
-    """Run the `make packages` with which both guides begin, and return its output."""
-    (line,) = {commands(guide)[0] for guide in (NODE, PYTHON)}
-    return EmptyProject(workspace / "builder").run(line)
+    """Run the `make` commands with which the two guides begin, and return their output."""
+    builder = EmptyProject(workspace / "builder")
+    return "".join(builder.run(commands(guide)[0]) for guide in (NODE, PYTHON))
 
 
 @pytest.fixture(scope="module")
