@@ -13,7 +13,6 @@ from peers.sidecar import ROOT, command
 
 pytestmark = [pytest.mark.interop, pytest.mark.anyio]
 
-NAME = "kukuri:topic:demo"
 # kukuri pins this line in the wire snapshots of its core, field by field in this order.
 TOPIC = "815a80afff731158c9c654a809a8d856b6864a0786dd613aa0f35f241def6324"
 GOLDEN = (
@@ -35,10 +34,11 @@ def anyio_backend() -> str:
     return "asyncio"
 
 
-async def test_hints_are_understood_both_ways() -> None:
+@pytest.mark.parametrize("name", ["demo", "kukuri:topic:demo"])
+async def test_hints_are_understood_both_ways(name: str) -> None:
     async with rust_peer() as kukuri:
         await kukuri.join(TOPIC)
-        example = [ROOT / "host-example" / "node" / "kukuri.mjs", NAME, kukuri.address, "--announce", "obj-1"]
+        example = [ROOT / "host-example" / "node" / "kukuri.mjs", name, kukuri.address, "--announce", "obj-1"]
         program = ["node", *map(str, example), "--", *command(frozen=True)]
         async with await anyio.open_process(program, env={**os.environ, **LOOPBACK}, stderr=None) as host:
             try:

@@ -16,8 +16,9 @@ class Example {
   #waiting = [];
 
   constructor(t, program, ...args) {
+    const usesPublicDht = program === python || args[0].endsWith("kukuri.mjs");
     this.child = spawn(program, [...args, "--", ...command], {
-      env: program === python ? { ...loopbackEnv, KUKURI_SIDECAR_ENABLE_DHT: "false" } : loopbackEnv,
+      env: usesPublicDht ? { ...loopbackEnv, KUKURI_SIDECAR_ENABLE_DHT: "false" } : loopbackEnv,
       stdio: ["pipe", "pipe", "pipe"],
     });
     this.exit = new Promise((resolve) => this.child.once("close", resolve));
@@ -184,4 +185,36 @@ test("the Python host and the chat understand each other", async (t) => {
   await host.until(new RegExp(`^< ${author} .*hello from Node`, "m"));
   host.child.stdin.end();
   assert.equal(await host.exit, 0, host.text);
+});
+
+const kukuri = (t, ...args) => new Example(t, process.execPath, file("../kukuri.mjs"), ...args);
+const DEMO_TOPIC = "815a80afff731158c9c654a809a8d856b6864a0786dd613aa0f35f241def6324"; // as kukuri derives it
+
+for (const typed of [" demo\u3000", '"demo"', "“ demo ”", "「demo」", " 'kukuri:topic:demo'\n", "Kukuri:Topic:demo"]) {
+  test(`the kukuri example takes ${JSON.stringify(typed)} for the topic demo`, async (t) => {
+    const [, id, name] = await kukuri(t, typed).until(/^topic (\S+) (.*)\n/m);
+    assert.deepEqual([id, name], [DEMO_TOPIC, "kukuri:topic:demo"]);
+  });
+}
+
+test("the kukuri example keeps the case and the inner spaces of a topic, as kukuri does", async (t) => {
+  const [, name] = await kukuri(t, "Ada's garden").until(/^topic \S+ (.*)\n/m);
+  assert.equal(name, "kukuri:topic:Ada's garden");
+});
+
+test("the kukuri example warns of being the only seed, and is reached by the ticket that it prints", async (t) => {
+  const first = kukuri(t, "demo");
+  await first.until(/must not be a kukuri's only seed/);
+  const [, ticket] = await first.until(/^ticket ([0-9a-f]{64}@127\.0\.0\.1:\d+)\n/m);
+  kukuri(t, "kukuri:topic:demo", ` "${ticket}" `, "--announce", "obj-1");
+  await first.until(/^hint .*"topic_id":"kukuri:topic:demo".*"obj-1"/m);
+});
+
+test("the kukuri example says what is wrong with a topic", async (t) => {
+  const mistakes = [[[], /Name a topic/], [['" "'], /Name a topic/], [["kukuri:topic:"], /Name a topic/], [["my", "garden"], /needs quotes/]];
+  for (const [args, cause] of mistakes) {
+    const wrong = kukuri(t, ...args);
+    assert.equal(await wrong.exit, 2, wrong.text);
+    assert.match(wrong.text, cause);
+  }
 });
