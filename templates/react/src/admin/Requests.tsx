@@ -51,3 +51,8 @@ export function Requests({ room }: { room: Group }) {
     </Section>
   );
 }
+
+export function RequestCount({ room }: { room: Group }) {
+  const count = useJoinRequests(room).data.length;
+  return count > 0 && <span className="badge">{count}</span>;
+}

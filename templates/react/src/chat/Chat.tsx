@@ -1,16 +1,23 @@
 import { useRoom, useUnread } from "kukuri-sidecar/react";
-import { type MouseEvent, useRef, useState } from "react";
+import { type MouseEvent, useState } from "react";
 
-import { Admin } from "../admin/Admin";
+import { AdminTab } from "../admin/AdminTab";
+import { RequestCount } from "../admin/Requests";
 import { type Connection, type Group, isAdmin } from "../model";
-import { People } from "../people/People";
+import { PeopleTab } from "../people/PeopleTab";
 import { useInvitations } from "../shared/invitations";
-import { NameForm } from "../shared/NameForm";
-import { Composer } from "./Composer";
-import { Header, type Screen } from "./Header";
+import { Header } from "./Header";
 import { Invitation, StayOnline } from "./Invitation";
-import { Messages } from "./Messages";
+import { MessagesTab } from "./MessagesTab";
+import { type Tab, Tabs } from "./Tabs";
 import "./chat.css";
+
+/** A group's tabs. To add one, add a line: its `Panel` gets `room` and `node` as props. */
+const TABS: Tab[] = [
+  { name: "Messages", Panel: MessagesTab },
+  { name: "People", Panel: PeopleTab },
+  { name: "Admin", Panel: AdminTab, Badge: RequestCount, forAdmins: true },
+];
 
 /**
  * An action can be over between the two halves of a double click. The second half would then
@@ -25,9 +32,7 @@ export function Chat({ node, room }: { node: Connection; room: Group }) {
   const unread = useUnread(room).data;
   const invitations = useInvitations(room);
   const [made, setMade] = useState<{ id: string | null; invitation: string } | null>(null);
-  const [screen, setScreen] = useState<Screen>("messages");
-  const log = useRef<HTMLDivElement>(null);
-  if (screen === "admin" && !isAdmin(role)) setScreen("messages");
+  const tabs = TABS.filter(({ forAdmins }) => !forAdmins || isAdmin(role));
 
   async function invite() {
     setMade(await room.invite({ withNotes: true }));
@@ -38,7 +43,7 @@ export function Chat({ node, room }: { node: Connection; room: Group }) {
   return (
     <main className="chat" onClickCapture={ignoreSecondClick}>
       <title>{unread > 0 ? `(${unread}) ${title}` : title}</title>
-      <Header room={room} title={title} screen={screen} onScreen={setScreen} onInvite={invite} />
+      <Header room={room} title={title} onInvite={invite} />
       {made && (
         <Invitation
           room={room}
@@ -48,28 +53,7 @@ export function Chat({ node, room }: { node: Connection; room: Group }) {
         />
       )}
       <StayOnline invitations={invitations.all} />
-
-      {screen === "messages" && (
-        <>
-          <Messages ref={log} room={room} />
-          <footer className="chat-footer">
-            <Composer node={node} room={room} onSent={() => log.current?.scrollTo(0, 0)} />
-          </footer>
-        </>
-      )}
-      {screen === "people" && (
-        <>
-          <div className="sections" tabIndex={0}>
-            <People room={room} />
-          </div>
-          {role && (
-            <footer className="chat-footer">
-              <NameForm node={node} room={room} label="Your new name" />
-            </footer>
-          )}
-        </>
-      )}
-      {screen === "admin" && <Admin room={room} invitations={invitations} />}
+      <Tabs tabs={tabs} node={node} room={room} invitations={invitations} />
     </main>
   );
 }

@@ -1,4 +1,4 @@
-import { Button, useJoinRequests, usePeople, useRoom, useSync } from "kukuri-sidecar/react";
+import { Button, usePeople, useRoom, useSync } from "kukuri-sidecar/react";
 
 import { type Group, isAdmin } from "../model";
 import { useLeave } from "../shared/leave";
@@ -6,23 +6,13 @@ import { labelOf } from "../shared/names";
 import { wordsOf } from "../shared/notes";
 import { Points } from "../shared/Points";
 
-export type Screen = "messages" | "people" | "admin";
+type Props = { room: Group; title: string; onInvite: () => Promise<void> };
 
-type Props = {
-  room: Group;
-  title: string;
-  screen: Screen;
-  onScreen: (screen: Screen) => void;
-  onInvite: () => Promise<void>;
-};
-
-export function Header({ room, title, screen, onScreen, onInvite }: Props) {
+export function Header({ room, title, onInvite }: Props) {
   const { role } = useRoom(room).data ?? room;
   const people = usePeople(room).data;
-  const requests = useJoinRequests(room).data.length;
   const hasUnsent = useSync(room).data?.unsent;
   const leave = useLeave();
-  const toggle = (other: Screen) => onScreen(screen === other ? "messages" : other);
 
   async function askLeave() {
     const { notes } = await room.previewLeave();
@@ -40,15 +30,6 @@ export function Header({ room, title, screen, onScreen, onInvite }: Props) {
       </div>
       <div className="buttons">
         {isAdmin(role) && <Button action={onInvite}>Invite</Button>}
-        <button onClick={() => toggle("people")}>
-          {screen === "people" ? "Messages" : "People"}
-        </button>
-        {isAdmin(role) && (
-          <button onClick={() => toggle("admin")}>
-            {screen === "admin" ? "Messages" : "Admin"}
-            {screen !== "admin" && requests > 0 && <span className="badge">{requests}</span>}
-          </button>
-        )}
         <Button ask={askLeave} action={() => leave(room)}>
           Leave
         </Button>

@@ -1,23 +1,23 @@
 import { Button, useRoom } from "kukuri-sidecar/react";
 
+import type { TabProps } from "../chat/Tabs";
 import type { Group } from "../model";
 import { People } from "../people/People";
-import type { Invitations } from "../shared/invitations";
 import { shortId } from "../shared/names";
 import { Section } from "../shared/Section";
 import { useTellNotes } from "../shared/tell";
 import { OpenInvitations } from "./OpenInvitations";
 import { Requests } from "./Requests";
 
-export function Admin({ room, invitations }: { room: Group; invitations: Invitations }) {
+export function AdminTab({ room, invitations }: TabProps) {
   return (
-    <div className="sections">
+    <>
       <Requests room={room} />
       <OpenInvitations room={room} invitations={invitations} />
       <Announcements room={room} />
       <People room={room} />
       <Hidden room={room} />
-    </div>
+    </>
   );
 }
 

@@ -1,0 +1,20 @@
+import { useRoom } from "kukuri-sidecar/react";
+
+import type { TabProps } from "../chat/Tabs";
+import { mayChangeName, NameForm } from "../shared/NameForm";
+import { Section } from "../shared/Section";
+import { People } from "./People";
+
+export function PeopleTab({ node, room }: TabProps) {
+  const info = useRoom(room).data ?? room;
+  return (
+    <>
+      <People room={room} />
+      {mayChangeName(info) && (
+        <Section title="What the others call you">
+          <NameForm node={node} room={room} label="Your new name" />
+        </Section>
+      )}
+    </>
+  );
+}
