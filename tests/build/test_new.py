@@ -141,7 +141,11 @@ def test_the_node_template_is_the_list_of_the_readme() -> None:
 
 def test_the_window_has_the_permissions_that_the_page_is_tested_with() -> None:
     project = new_files.project_files(new_files.TEMPLATES["tauri"], "app", "")
-    *sets, single = json.loads(project["src-tauri/capabilities/default.json"])["permissions"]
+    *sets, single, opener = json.loads(project["src-tauri/capabilities/default.json"])["permissions"]
     granted = [name.removeprefix("kukuri:") for name in sets] + single["allow"][0]["methods"]
     (listed,) = re.findall(r"permissions = \[(.*?)\]", project["vite.config.ts"].decode(), re.DOTALL)
     assert re.findall(r'"(.+?)"', listed) == granted
+    assert opener == {
+        "identifier": "opener:allow-open-url",
+        "allow": [{"url": "http://*"}, {"url": "https://*"}],
+    }

@@ -15,12 +15,12 @@ await withApp({ name, onlyKeys, viewport: onlyKeys ? WIDE : NARROW }, async ({ o
   await ada.type("Message", "Who waters the tomatoes?");
 
   // The link comes with its warnings.
-  await ada.press("Admin");
+  await ada.open("Admin");
   await ada.press("Get a public link");
   await ada.sees("can find the members' IP addresses");
   const link = await ada.field("Public link").inputValue();
   await ada.check("link");
-  await ada.press("Messages");
+  await ada.open("Messages");
 
   // Two people ask. Ada declines one and approves the other.
   await cem.fill(cem.page.getByPlaceholder("Greeting"), GREETING);
@@ -28,7 +28,7 @@ await withApp({ name, onlyKeys, viewport: onlyKeys ? WIDE : NARROW }, async ({ o
   for (const one of [cem, dan]) await one.type("Paste an invitation", link);
   await cem.sees("An admin has to approve you. Your request has arrived.");
   await cem.check("waiting");
-  await ada.press(/^Admin\s*2$/);
+  await ada.open(/^Admin\s*2$/);
   await ada.row(GREETING).waitFor();
   await ada.check("requests");
   await ada.press("Decline", ada.row("No greeting"));
@@ -42,13 +42,13 @@ await withApp({ name, onlyKeys, viewport: onlyKeys ? WIDE : NARROW }, async ({ o
   await cem.message("I will, at seven").waitFor();
 
   // A member has no tools of an admin.
-  assert.equal(await cem.button(/^(Admin|Invite)/).count(), 0);
+  assert.equal(await cem.button("Invite").or(cem.tab(/^Admin/)).count(), 0);
   assert.equal(await cem.button("Delete", cem.message("tomatoes")).count(), 0);
-  await cem.press("People");
+  await cem.open("People");
   await cem.row("Ada owner").waitFor();
   assert.equal(await cem.field("People").getByRole("button").count(), 0);
   await cem.check("people");
-  await cem.press("Messages");
+  await cem.open("Messages");
 
   // Each ruling replaces Cem's field with its reason, until it is lifted.
   const announcements = ada.page.getByRole("switch", { name: "Only admins can post" });
@@ -67,38 +67,40 @@ await withApp({ name, onlyKeys, viewport: onlyKeys ? WIDE : NARROW }, async ({ o
 
   // He spams. Ada deletes one message, and then removes him and hides the rest.
   for (const n of [1, 2, 3]) await cem.type("Message", `Cheap watches ${n}`);
-  await ada.press("Messages");
+  await ada.open("Messages");
   await ada.message("Cheap watches 3").waitFor();
   await ada.choose("Cheap watches 2");
   await ada.check("spam");
   await ada.press("Delete", ada.message("Cheap watches 2"));
-  await ada.press("Yes");
+  await ada.answer("Delete");
   for (const one of [ada, cem]) await one.message("Cheap watches 2").waitFor({ state: "detached" });
   await getsFocus(ada.page.getByRole("log"));
-  await ada.press("Admin");
+  await ada.open("Admin");
   await ada.press("Remove and hide", ada.row("Cem member"));
   await ada.sees("Remove Cem, and hide all their messages?");
   await ada.check("remove");
-  await ada.press("Yes");
+  await ada.answer("Remove and hide");
   await cem.sees("You are not in this group (removed)");
   await cem.check("removed");
   await ada.button("Unhide").waitFor();
   await ada.press("Withdraw", ada.row("Public link"));
-  await ada.press("Yes");
+  await ada.answer("Withdraw");
   await ada.field("Open invitations").getByText("There are none.").waitFor();
   await ada.check("hidden");
-  await ada.press("Messages");
+  await ada.open("Messages");
   await ada.message("tomatoes").waitFor();
   assert.equal(await ada.page.locator(".message").count(), 1);
 
   // Hiding can be undone, and done again from a message of somebody who has gone.
-  for (const button of ["Dismiss", "Admin", "Unhide"]) await ada.press(button);
+  await ada.press("Dismiss");
+  await ada.open("Admin");
+  await ada.press("Unhide");
   await ada.sees("Nobody's messages are hidden.");
-  await ada.press("Messages");
+  await ada.open("Messages");
   await ada.choose("Cheap watches 3");
   assert.equal(await ada.page.locator(".message").count(), 4);
   await ada.press("Remove and hide", ada.message("Cheap watches 3"));
-  await ada.press("Yes");
+  await ada.answer("Remove and hide");
   await ada.message("I will, at seven").waitFor({ state: "detached" });
 
   // The screens of an account.
@@ -111,6 +113,6 @@ await withApp({ name, onlyKeys, viewport: onlyKeys ? WIDE : NARROW }, async ({ o
   await ada.check("secret");
   await ada.type("Type the secret back", secret);
   await ada.type("Name of the new device", "Laptop");
-  await ada.field("Link").waitFor();
+  await ada.field("Text for the new device").waitFor();
   await ada.check("devices");
 });

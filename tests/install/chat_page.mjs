@@ -19,6 +19,7 @@ const page = await browser.newPage();
 const field = (label) => page.getByLabel(label, { exact: true });
 const type = (label, text) => field(label).fill(text).then(() => field(label).press("Enter"));
 const click = (name) => page.getByRole("button", { name }).last().click();
+const answer = (name) => page.getByRole("dialog").getByRole("button", { name }).click();
 const row = (text) => page.locator("article").filter({ has: page.getByText(text, { exact: true }) });
 const says = (text) => page.getByRole("alert").getByText(text).waitFor();
 const hasTitle = (title) => page.waitForFunction((wanted) => document.title === wanted, title);
@@ -147,7 +148,7 @@ try {
 
   await row("Snow").getByRole("button", { name: "Delete" }).click();
   await page.screenshot({ path: "chat.png" });
-  await click("Yes");
+  await answer("Delete");
   await row("Snow").waitFor({ state: "detached" });
 
   // A reload stays in the older group. Leaving needs a yes.
@@ -160,7 +161,8 @@ try {
   await row("Sun?").waitFor();
   await page.reload();
   await hasTitle("Garden");
-  for (const name of ["Choir", "Leave", "Yes"]) await click(name);
+  for (const name of ["Choir", "Leave"]) await click(name);
+  await answer("Leave");
   await page.getByRole("button", { name: "Choir" }).waitFor({ state: "detached" });
 
   // A message is marked until another device has it, also after a reload.
@@ -209,7 +211,7 @@ try {
   await row("Goodbye").waitFor();
   await click("Leave");
   await page.getByRole("dialog").getByText("some may be lost").waitFor();
-  await click("Yes");
+  await answer("Leave");
   await says("some may be lost");
   await page.screenshot({ path: "left.png" });
   await click("Dismiss");

@@ -13,7 +13,8 @@ const errors = [];
 const field = (page, label) => page.getByLabel(label, { exact: true });
 const type = (page, label, text) => field(page, label).fill(text).then(() => field(page, label).press("Enter"));
 const click = (page, name) => page.getByRole("button", { name }).first().click();
-const confirm = (page, name) => click(page, name).then(() => click(page, "Yes"));
+const answer = (page, name) => click(page.getByRole("dialog"), name);
+const confirm = (page, name, yes) => click(page, name).then(() => answer(page, yes));
 const sees = (page, text) => page.getByText(text).first().waitFor();
 const asks = (page, text) => page.getByRole("dialog").getByText(text).first().waitFor();
 
@@ -30,11 +31,11 @@ const nodeOf = (profile) => server.config.plugins.find(({ name }) => name === "k
 async function link(old, oldName, profile, name, secret) {
   const page = await open(profile);
   await type(old, "Name of the new device", name);
-  await type(page, "Paste an invitation", await field(old, "Link").inputValue());
-  await confirm(page, /^Join$/);
+  await type(page, "Paste an invitation", await field(old, "Text for the new device").inputValue());
+  await confirm(page, /^Join$/, "Add this device");
   await page.locator("li", { hasText: new RegExp(`^${oldName} active`) }).waitFor();
   await page.locator("li", { hasText: /^This device active/ }).waitFor();
-  await type(page, "Your secret, to link, move or remove", secret);
+  await type(page, "Your secret, to add, move or remove", secret);
   return page;
 }
 
@@ -74,16 +75,13 @@ try {
   await type(ada, "Type the secret back", secret);
   await type(ada, "Name of the new device", "Laptop");
 
-  const first = await field(ada, "Link").inputValue();
+  const first = await field(ada, "Text for the new device").inputValue();
   ada.on("dialog", (dialog) => errors.push(dialog.type()) && dialog.accept());
   await ada.reload();
 
   // A link that is pasted as an invitation leads to the page for devices, which still asks.
   await type(laptop, "Paste an invitation", first);
-  for (const answer of ["Cancel", "Yes"]) {
-    await click(laptop, /^Join$/);
-    await click(laptop, answer);
-  }
+  for (const name of ["Cancel", "Add this device"]) await confirm(laptop, /^Join$/, name);
   await click(laptop, "Garden");
   await type(laptop, "Message", "From the train");
   await ben.locator("article", { hasText: /^Ada.*From the train/ }).waitFor();
@@ -101,7 +99,7 @@ try {
   await click(ada, "Remove");
   for (const point of ["It has your key of Choir,", /^In /]) await asks(ada, point);
   await ada.screenshot({ path: "remove-device.png" });
-  await click(ada, "Yes");
+  await answer(ada, "Remove");
   await ada.getByRole("alert").getByText("It has your key of Choir,").waitFor();
   await click(laptop, "Garden");
   await sees(laptop, "You are not in this group (removed)");
@@ -109,21 +107,21 @@ try {
 
   // A move does not finish while the old device has something newer.
   const fresh = await link(ada, "Desktop", "fresh", "New one", secret);
-  await confirm(fresh, "Move from it");
+  await confirm(fresh, "Move from it", "Fetch everything");
   await sees(fresh, "Finish the move under Devices");
   await fresh.screenshot({ path: "move.png" });
   await click(ada, "Choir");
   await field(ada, "Picture").setInputFiles({ name: "rose.gif", mimeType: "image/gif", buffer: PICTURE });
   await ada.getByAltText("rose.gif").waitFor();
   await click(ada, "Devices");
-  await confirm(ada, "Finish the move to New one");
+  await confirm(ada, "Finish the move to New one", "Finish the move");
   await sees(ada, "You have written here since");
   await ada.screenshot({ path: "finish.png" });
 
   // After a second fetch it does, and the picture that only the old device had has come along.
   const [adaNode, freshNode] = await Promise.all(["ada", "fresh"].map(nodeOf));
   await click(fresh, "Dismiss");
-  await confirm(fresh, "Move from it");
+  await confirm(fresh, "Move from it", "Fetch everything");
   await sees(fresh, "Finish the move under Devices");
   await hearsOfMove(ada, adaNode, freshNode);
   await click(ada, "Garden");
@@ -131,9 +129,9 @@ try {
   await field(ada, "Invitation").waitFor();
   await click(ada, "Devices");
   await click(ada, "Finish the move to New one");
-  await asks(ada, "Garden: Open invitations or links stop working");
+  await asks(ada, "Garden: Open invitations stop working");
   await ada.screenshot({ path: "move-note.png" });
-  await click(ada, "Yes");
+  await answer(ada, "Finish the move");
   await field(ada, "Name of this device").waitFor();
   await sees(ada, "You have moved");
   assert.deepEqual(await adaNode.remembered(), []);
@@ -149,7 +147,7 @@ try {
   await click(fresh, "Devices");
   const last = await link(fresh, "New one", "last", "Last one", secret);
   await last.locator("li", { hasText: /^New one active/ }).getByRole("button", { name: "Move from it" }).click();
-  await click(last, "Yes");
+  await answer(last, "Fetch everything");
   for (const text of ["Some groups are incomplete", "Unreadable there: rake.txt"]) await sees(last, text);
   await hearsOfMove(fresh, freshNode, await nodeOf("last"));
   await freshNode.account.link(); // Leaving the account would end it.
@@ -157,13 +155,13 @@ try {
   await click(fresh, "Finish the move to Last one");
   await sees(fresh, "It stays in the account");
   await fresh.screenshot({ path: "partly.png" });
-  await click(fresh, "Yes");
+  await answer(fresh, "Finish the move");
   await sees(fresh, "still listed here have not moved");
   assert.deepEqual(await left(), [["Shed"], "active"]);
   await click(fresh, "Leave the account");
   await fresh.getByRole("dialog").getByRole("listitem").first().waitFor();
   await click(fresh, "Cancel");
-  await confirm(fresh, "Give up the incomplete groups");
+  await confirm(fresh, "Give up the incomplete groups", "Leave the account");
   await field(fresh, "Name of this device").waitFor();
   assert.deepEqual(await left(), [["Shed"], null]);
   await freshNode.setOffline(true);

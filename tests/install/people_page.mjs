@@ -10,6 +10,9 @@ const page = await browser.newPage();
 const field = (label) => page.getByLabel(label, { exact: true });
 const type = (label, text) => field(label).fill(text).then(() => field(label).press("Enter"));
 const click = (name, within = page) => within.getByRole("button", { name, exact: true }).click();
+const answer = (name) => click(name, page.getByRole("dialog"));
+const leave = () => click("Leave").then(() => answer("Leave"));
+const open = (name) => page.getByRole("tab", { name }).click();
 const row = (text) => page.locator(".row", { hasText: text });
 const asks = (text) => page.getByRole("dialog").getByText(text).waitFor();
 const shoot = (name) => page.screenshot({ path: `${name}.png` });
@@ -52,7 +55,7 @@ try {
   await type("Your name", "Ada");
   assert.equal(await field("Message").inputValue(), "");
   await field("Message").fill("Only for the choir");
-  for (const name of ["Leave", "Yes"]) await click(name);
+  await leave();
   await page.waitForFunction(() => !Object.values(sessionStorage).includes("Only for the choir"));
   await page.reload();
   assert.equal(await field("Message").inputValue(), "Beans\nPeas\nKale");
@@ -81,31 +84,31 @@ try {
   await ben.send({ text: "Hello from the first Ben" });
   await cem.synced({ sent: true });
   const [benTag, cemTag] = [ben, cem].map(tagOf);
-  await click("People");
+  await open("People");
   await row(/member, offline/).waitFor();
   await adaNode.setOffline(false);
-  await row(/member, here/).waitFor();
+  await row(/member, online/).waitFor();
   await row("in doubt").waitFor();
   await shoot("in-doubt");
   await click("Confirm", row("in doubt"));
-  await click("Yes");
+  await answer("Confirm");
   await row(`${cemTag} member`).waitFor();
-  await click("Messages");
+  await open("Messages");
   for (const [tag, text] of [[benTag, "first"], [cemTag, "other"]]) await page.locator("article", { hasText: new RegExp(`^${tag}.*${text} Ben`) }).waitFor();
   await shoot("namesakes");
 
   // She changes her name, and appoints Ben. Demoting him would end his invitation.
-  await click("People");
+  await open("People");
   await type("Your new name", "Ada L.");
   await until(ben, () => ben.people.some(({ name }) => name === "Ada L."));
   assert.equal(await row("Ada L. (you)").getByRole("button").count(), 0);
   await click("Make admin", row(benTag));
-  await click("Yes");
+  await answer("Make admin");
   await until(ben, () => ben.role === "admin");
   await ben.invite({ uses: 50 });
   while (!(await ada.invitations()).some(({ uses }) => uses === 50)) await ada.synced(); // No event tells her of it.
   await click("Make member", row(benTag));
-  await asks("Open invitations or links stop working (uses left: 50).");
+  await asks("Open invitations stop working (uses left: 50).");
   await shoot("demote");
   await click("Cancel");
   assert.equal(ada.people.find(({ person }) => person === ben.person).role, "admin");
@@ -116,11 +119,11 @@ try {
   await row(`${cemTag} member, away`).waitFor();
   await shoot("people");
   await click("Make admin", row(cemTag));
-  await click("Yes");
+  await answer("Make admin");
   await row(`${cemTag} admin, away`).waitFor();
   await click("Remove", row(cemTag));
-  await asks("Open invitations or links stop working (uses left: 50).");
-  await click("Yes");
+  await asks("Open invitations stop working (uses left: 50).");
+  await answer("Remove");
   await row(cemTag).waitFor({ state: "detached" });
   await page.getByRole("alert").getByText(`Removing ${cemTag}:`).waitFor();
 
@@ -130,7 +133,7 @@ try {
   await shoot("leave");
   await click("Cancel");
   await click("Remove", row("admin"));
-  await click("Yes");
+  await answer("Remove");
   await until(ben, () => ben.standing === "removed");
 
   // She can also leave a group that has removed her, and one that has not let her in yet.
@@ -141,13 +144,13 @@ try {
   await field("Your name").waitFor();
   await shed.remove(adaNode.id);
   await page.getByText("You are not in this group").waitFor();
-  for (const name of ["Leave", "Yes"]) await click(name);
+  await leave();
   await page.getByRole("heading", { name: "Garden", level: 2 }).waitFor();
   await cemNode.setOffline(true);
   await click("+ Create or join");
   await type("Paste an invitation", invitations[1]);
   await page.getByText("Waiting for a member").waitFor();
-  for (const name of ["Leave", "Yes"]) await click(name);
+  await leave();
   await page.getByRole("heading", { name: "Garden", level: 2 }).waitFor();
   assert.deepEqual(browser.errors, []);
 } finally {

@@ -43,6 +43,7 @@ class Tab {
 
   field = (label) => this.page.getByLabel(label, { exact: true });
   button = (name, within = this.page) => within.getByRole("button", { name, exact: true });
+  tab = (name) => this.page.getByRole("tab", { name, exact: true });
   message = (text) => this.page.locator(".message", { hasText: text });
   row = (text) => this.page.locator(".row", { hasText: text });
   sees = (text) => this.page.getByText(text).first().waitFor();
@@ -61,6 +62,16 @@ class Tab {
     const locator = typeof what === "string" || what instanceof RegExp ? this.button(what, within) : what;
     if (!this.onlyKeys) return await locator.click();
     await this.reach(locator);
+    await this.page.keyboard.press("Enter");
+  }
+
+  /** Gives a dialog's answer. */
+  answer = (name) => this.press(name, this.page.getByRole("dialog"));
+
+  async open(name) {
+    if (!this.onlyKeys) return await this.tab(name).click();
+    await this.reach(this.page.getByRole("tab", { selected: true }));
+    await this.reach(this.tab(name), "ArrowRight");
     await this.page.keyboard.press("Enter");
   }
 
@@ -83,7 +94,7 @@ class Tab {
   }
 
   async go(place) {
-    if (await this.button("Menu").isVisible()) await this.press("Menu");
+    if (await this.button(/^Menu/).isVisible()) await this.press(/^Menu/);
     await this.press(place);
   }
 

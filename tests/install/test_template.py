@@ -1,4 +1,7 @@
-"""`make new-test`: the React template's page in Chromium. Screenshots go to .cache/template/."""
+"""`make new-test`: the React template's page in Chromium. Screenshots go to .cache/template/.
+
+With UPDATE_PICTURES=1, the template's pictures in docs/pictures are made anew.
+"""
 
 import os
 import shutil
@@ -14,6 +17,8 @@ from peers.sidecar import ROOT
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 SCREENSHOTS = ROOT / ".cache/template"
+STORIES = ("admin", "member", "using", "unsaved", "pictures")
+MAX_PICTURE_BYTES = 100_000
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +26,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     folder = tmp_path_factory.mktemp("template") / "my-app"
     subprocess.run(["make", "-s", "new", f"DIR={folder}", f"FROZEN={BINARY.parent}"], cwd=ROOT, check=True)
     # The scripts import the project's own Vite.
-    for name in ("template_kit.mjs", "admin_page.mjs", "using_page.mjs", "unsaved_page.mjs"):
+    for name in ("template_kit.mjs", *(f"{story}_page.mjs" for story in STORIES)):
         shutil.copy(Path(__file__).with_name(name), folder)
     yield folder
     shutil.rmtree(folder)
@@ -35,6 +40,18 @@ def run(project: Path, script: str, *arguments: str) -> None:
 @pytest.mark.parametrize("way", ["keyboard", "narrow"])
 def test_an_admin_runs_a_group(project: Path, way: str) -> None:
     run(project, "admin_page.mjs", way)
+
+
+def test_a_member_is_offered_only_what_works(project: Path) -> None:
+    run(project, "member_page.mjs")
+
+
+def test_the_pictures_of_the_manual_can_be_made(project: Path, tmp_path: Path) -> None:
+    run(project, "pictures_page.mjs", str(tmp_path))
+    for name in ("template.png", "template-narrow.png", "template-dark.png"):
+        assert (tmp_path / name).stat().st_size < MAX_PICTURE_BYTES
+        if os.environ.get("UPDATE_PICTURES") == "1":
+            shutil.copy(tmp_path / name, ROOT / "docs/pictures")
 
 
 def test_the_page_takes_everyday_input(project: Path) -> None:

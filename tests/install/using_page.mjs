@@ -52,7 +52,7 @@ await withApp({ name: "using" }, async ({ open, nodeOf }) => {
   await keyboard.type(", Ben");
   await ada.check("edit");
   await keyboard.press("Enter");
-  await getsFocus(ada.message(/edited.*Hello, Ben/));
+  await getsFocus(ada.message(/Hello, Ben.*edited/));
 
   // A file that is no picture, messages of unknown shapes, and a fourth emoji.
   await ben.share(new File([PDF], "rules.pdf", { type: "application/pdf" }));
@@ -76,7 +76,7 @@ await withApp({ name: "using" }, async ({ open, nodeOf }) => {
   await ada.press("Leave");
   await page.getByRole("dialog").waitFor();
   const points = await page.getByRole("dialog").getByRole("listitem").allTextContents();
-  assert.deepEqual(points.toSorted(), ["Nobody can appoint or remove an admin again.", "Nobody can invite or remove people afterwards.", "Open invitations or links stop working (uses left: 1)."]);
+  assert.deepEqual(points.toSorted(), ["Nobody can appoint or remove an admin again.", "Nobody can invite or remove people afterwards.", "Open invitations stop working (uses left: 1)."]);
   await ada.check("leave");
   await ada.press("Cancel");
 
@@ -89,11 +89,11 @@ await withApp({ name: "using" }, async ({ open, nodeOf }) => {
   assert.ok((await composer.boundingBox()).width > 150);
   assert.ok((await page.getByRole("heading", { level: 2 }).boundingBox()).height < 60);
   await ada.check("narrow-chat");
-  await ada.press("People");
+  await ada.open("People");
   const { y, width, height } = await ada.row("Ben member").boundingBox();
   assert.ok(width > 300 && y + height < NARROW.height);
   await ada.check("narrow-people");
-  await ada.press("Menu");
+  await ada.press(/^Menu/);
   await ada.button("Devices").waitFor();
   assert.equal(await page.getByRole("main").count(), 0);
   await ada.check("narrow-menu");

@@ -6,6 +6,7 @@ import { Chat } from "./chat/Chat";
 import { Devices } from "./devices/Devices";
 import { Menu } from "./Menu";
 import { type Connection, OPTIONS } from "./model";
+import { publicLinkKeyOf } from "./shared/leave";
 import { Notices } from "./shared/Notices";
 import { Unsaved } from "./shared/Unsaved";
 import { Welcome } from "./Welcome";
@@ -18,7 +19,7 @@ export function App({ node }: { node: Connection }) {
   const hasAccount = Boolean(useAccount(node).data?.standing);
   // A group's id, "new" or "devices".
   const [chosen, choose] = useState(sessionStorage.getItem("chosen") ?? "");
-  // An account's link that was pasted as an invitation.
+  // Text that adds this device to an account, but was pasted as an invitation.
   const [pasted, setPasted] = useState("");
   useEffect(() => sessionStorage.setItem("chosen", chosen), [chosen]);
 
@@ -30,6 +31,8 @@ export function App({ node }: { node: Connection }) {
   async function accept(text: string, greeting: string) {
     if (!ACCOUNT_LINK_OR_SECRET.test(text)) {
       const room = await join(text, greeting ? { greeting } : {});
+      // A later greeting needs the link again. A personal invitation is a secret, and is not kept.
+      if (room.awaitsApproval) localStorage.setItem(publicLinkKeyOf(room), text);
       choose(room.id);
     } else if (hasAccount) {
       throw new Error("This adds a device to an account, but this device has one. See Devices.");
@@ -58,7 +61,7 @@ export function App({ node }: { node: Connection }) {
       <Menu title={TITLE} rooms={rooms} chosen={chosen} onChoose={choose} />
       <div className="pane">
         <Unsaved node={node} />
-        <Notices>
+        <Notices roomId={room?.id}>
           {room && <Chat key={room.id} node={node} room={room} />}
           {chosen === "new" && <Welcome title={TITLE} onCreate={createGroup} onJoin={accept} />}
           <Devices node={node} room={rooms[0]} pasted={pasted} hidden={chosen !== "devices"} />

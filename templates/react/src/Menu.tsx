@@ -2,6 +2,7 @@ import { useJoinRequests, useRoom, useUnread } from "kukuri-sidecar/react";
 import { type ComponentProps, useRef, useState } from "react";
 
 import type { Group } from "./model";
+import { Avatar } from "./shared/Avatar";
 
 type Props = {
   title: string;
@@ -38,13 +39,17 @@ export function Menu({ title, rooms, chosen, onChoose }: Props) {
           onClick={() => setOpen(!isOpen)}
         >
           Menu
+          {rooms.map((room) => (
+            <NewsDot key={room.id} room={room} isChosen={room.id === chosen} />
+          ))}
         </button>
       </div>
       <div className="menu-links">
         {rooms.map((room) => (
           <GroupLink key={room.id} room={room} {...linkTo(room.id)} />
         ))}
-        <button {...linkTo("new")}>+ Create or join</button>
+        <hr />
+<button {...linkTo("new")}>+ Create or join</button>
         <button {...linkTo("devices")}>Devices</button>
       </div>
     </nav>
@@ -56,10 +61,19 @@ function GroupLink({ room, ...link }: { room: Group } & ComponentProps<"button">
   const unread = useUnread(room).data;
   const requests = useJoinRequests(room).data.length;
   return (
-    <button {...link}>
-      <span className="grow">{name ?? "Unnamed group"}</span>
-      {requests > 0 && <span className="badge quiet">{requests} asking</span>}
+    <button {...link} title={name ?? undefined}>
+      <Avatar id={room.id} name={name} />
+      <span className="grow">
+        <span className="one-line">{name ?? "Unnamed group"}</span>
+        {requests > 0 && <span className="hint one-line">{requests} asking to join</span>}
+      </span>
       {unread > 0 && <span className="badge">{unread}</span>}
     </button>
   );
+}
+
+/** Tells of another group's news while the menu is closed. The style shows only the first dot. */
+function NewsDot({ room, isChosen }: { room: Group; isChosen: boolean }) {
+  const news = useUnread(room).data + useJoinRequests(room).data.length;
+  return !isChosen && news > 0 && <span className="news" role="img" aria-label="with news" />;
 }

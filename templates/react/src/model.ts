@@ -26,3 +26,7 @@ export type Connection = Promise<Kukuri>;
 
 /** The app only offers what a role may do. The sidecar enforces it. */
 export const isAdmin = (role: Group["role"]) => role === "owner" || role === "admin";
+
+/** Whether this device may react and choose a name, as it may even where only admins post. */
+export const mayTakePart = ({ standing, ruling }: Pick<Group, "standing" | "ruling">) =>
+  standing === "active" && ruling !== "read_only";

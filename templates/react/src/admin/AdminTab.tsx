@@ -23,7 +23,7 @@ export function AdminTab({ room, invitations }: TabProps) {
 
 function Announcements({ room }: { room: Group }) {
   const { adminsOnly } = useRoom(room).data ?? room;
-  const tellNotes = useTellNotes();
+  const tellNotes = useTellNotes(room);
 
   async function toggle() {
     const result = await room.setAdminsOnly(!adminsOnly);

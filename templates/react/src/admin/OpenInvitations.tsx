@@ -18,7 +18,7 @@ const timeOf = new Intl.DateTimeFormat([], { dateStyle: "medium", timeStyle: "sh
 export function OpenInvitations({ room, invitations }: { room: Group; invitations: Invitations }) {
   const { all, refresh } = invitations;
   const [link, setLink] = useState<Link | null>(null);
-  const tellNotes = useTellNotes();
+  const tellNotes = useTellNotes(room);
   const open = all.filter(({ state }) => state === "open");
   // Another admin may have invited somebody meanwhile.
   useEffect(() => void refresh(), [refresh]);
@@ -81,7 +81,7 @@ function Row({ room, invitation, onWithdraw }: RowProps) {
           {!approval && `, until ${timeOf(expiresAt)}`}
         </span>
       </p>
-      <Button className="small" ask={question} action={onWithdraw}>
+      <Button className="small" ask={question} answers={{ yes: "Withdraw" }} action={onWithdraw}>
         Withdraw
       </Button>
     </li>

@@ -42,7 +42,7 @@ export function Requests({ room }: { room: Group }) {
       {requests.length > 1 && (
         <Button
           className="small"
-          ask={`Decline all ${requests.length} requests?`}
+          ask={`Decline all ${requests.length} requests?`} answers={{ yes: "Decline all" }}
           action={declineAll}
         >
           Decline all

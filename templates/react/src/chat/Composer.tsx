@@ -1,8 +1,9 @@
 import { Form, type RoomInfo, useAccount, useAction, useName, useRoom } from "kukuri-sidecar/react";
 
-import { type Connection, type Group, MAX_FILE_MB } from "../model";
+import { type Connection, type Group, MAX_FILE_MB, mayTakePart } from "../model";
 import { draftKeyOf } from "../shared/leave";
 import { NameForm } from "../shared/NameForm";
+import { Greeting } from "./Greeting";
 
 const REQUEST_STATES = {
   unsent: "Stay online until a member has your request.",
@@ -51,15 +52,20 @@ export function Composer({ node, room, onSent }: Props) {
   }
 
   const obstacle = obstacleOf(info);
-  if (obstacle)
+  const needsName = mayTakePart(info) && !myName.data && !accountName;
+  if (obstacle || needsName) {
     return (
-      <p className="obstacle" role="status">
-        {obstacle}
-      </p>
-    );
-  if (!myName.data && !accountName) {
-    return (
-      myName.status === "ready" && <NameForm autoFocus node={node} room={room} label="Your name" />
+      <>
+        {obstacle && (
+          <p className="obstacle whole-line" role="status">
+            {obstacle}
+          </p>
+        )}
+        {info.awaitsApproval && !info.otherDeviceAsks && <Greeting node={node} room={room} />}
+        {needsName && myName.status === "ready" && (
+          <NameForm autoFocus node={node} room={room} label="Your name" />
+        )}
+      </>
     );
   }
   return (

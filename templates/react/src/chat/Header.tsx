@@ -1,17 +1,17 @@
-import { Button, usePeople, useRoom, useSync } from "kukuri-sidecar/react";
+import { Button, usePeople, useRoom } from "kukuri-sidecar/react";
 
 import { type Group, isAdmin } from "../model";
 import { useLeave } from "../shared/leave";
 import { labelOf } from "../shared/names";
 import { wordsOf } from "../shared/notes";
 import { Points } from "../shared/Points";
+import { Status } from "./Status";
 
 type Props = { room: Group; title: string; onInvite: () => Promise<void> };
 
 export function Header({ room, title, onInvite }: Props) {
   const { role } = useRoom(room).data ?? room;
   const people = usePeople(room).data;
-  const hasUnsent = useSync(room).data?.unsent;
   const leave = useLeave();
 
   async function askLeave() {
@@ -22,18 +22,16 @@ export function Header({ room, title, onInvite }: Props) {
   const names = people.map(({ person, name }) => labelOf(people, person, name));
   return (
     <header className="chat-header">
-      <div className="chat-about">
-        <h2 className="chat-title">
-          {title} <span className="hint one-line">{names.join(", ")}</span>
-        </h2>
-        {hasUnsent && <p className="hint">Some changes are only on this device.</p>}
-      </div>
+        <h2 className="chat-title one-line">
+          {title} <span className="hint">{names.join(", ")}</span>
+</h2>
       <div className="buttons">
-        {isAdmin(role) && <Button action={onInvite}>Invite</Button>}
-        <Button ask={askLeave} action={() => leave(room)}>
+        {isAdmin(role) && <Button className="small primary" action={onInvite}>Invite</Button>}
+        <Button className="small" ask={askLeave} answers={{ yes: "Leave" }} action={() => leave(room)}>
           Leave
         </Button>
       </div>
-    </header>
+<Status room={room} />
+</header>
   );
 }

@@ -1,8 +1,8 @@
 import { userMessage } from "kukuri-sidecar/page";
-import { useMarkRead, useMessages } from "kukuri-sidecar/react";
+import { useMarkRead, useMessages, usePeople, useRoom } from "kukuri-sidecar/react";
 import { type KeyboardEvent, type RefObject, useEffect, useId } from "react";
 
-import type { Group } from "../model";
+import { type Group, isAdmin } from "../model";
 import { keepFocus } from "../shared/focus";
 import { Message } from "./Message";
 
@@ -26,8 +26,25 @@ function moveFocus(event: KeyboardEvent<HTMLElement>) {
   next.focus();
 }
 
+function Empty({ room }: { room: Group }) {
+  const { role, standing } = useRoom(room).data ?? room;
+  const isAlone = usePeople(room).data.length === 1;
+  if (standing !== "active") return null;
+
+  return (
+    <div className="empty">
+      <b>No messages yet</b>
+      <p className="hint">
+        {isAlone && isAdmin(role)
+          ? "Only you are in this group. Choose Invite to bring somebody in."
+          : "What people write in this group will appear here."}
+      </p>
+    </div>
+  );
+}
+
 export function Messages({ ref, room }: { ref: RefObject<HTMLDivElement | null>; room: Group }) {
-  const { data: messages, error, hasOlder, loadOlder } = useMessages(room, { folded: true });
+  const { status, data: messages, error, hasOlder, loadOlder } = useMessages(room, { folded: true });
   const rows = useMarkRead(room, messages);
   const hintId = useId();
   useEffect(() => keepFocus(ref.current!), [ref]);
@@ -46,6 +63,7 @@ export function Messages({ ref, room }: { ref: RefObject<HTMLDivElement | null>;
         <p id={hintId} className="hint log-hint">
           Choose a message with ↑ and ↓. Tab then reaches its buttons.
         </p>
+        {status === "ready" && messages.length === 0 && !hasOlder && <Empty room={room} />}
         <div ref={rows} className="log-rows">
           {hasOlder && (
             <button className="older small" tabIndex={-1} onClick={loadOlder}>
@@ -58,6 +76,7 @@ export function Messages({ ref, room }: { ref: RefObject<HTMLDivElement | null>;
               room={room}
               message={message}
               lastTime={messages[at - 1]?.time}
+ lastPerson={messages[at - 1]?.person}
             />
           ))}
         </div>

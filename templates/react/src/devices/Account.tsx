@@ -58,25 +58,25 @@ export function Account({ node, info, link, onLink, onUnlock }: Props) {
         <Form
           className="form"
           label="Name of the new device"
-          button="Link a device"
+          button="Add a device"
           onSave={linkDevice}
         />
       )}
       {unlocked && link && (
         <>
           <p className="hint">Paste this under Devices on one other device.</p>
-          <Copy label="Link" text={link} profile="laptop" />
+          <Copy label="Text for the new device" text={link} profile="laptop" />
         </>
       )}
       {!unlocked && standing !== "removed" && (
         <Form
           className="form"
-          label="Your secret, to link, move or remove"
+          label="Your secret, to add, move or remove"
           button="Unlock"
           onSave={onUnlock}
         />
       )}
-      <Button ask={askLeave} action={leave}>
+      <Button ask={askLeave} answers={{ yes: "Leave the account" }} action={leave}>
         Leave the account
       </Button>
     </>

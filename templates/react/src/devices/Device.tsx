@@ -66,7 +66,7 @@ export function Device({ node, info, device, onRemoved }: Props) {
         {label}{" "}
         <span className="hint">
           {standing}
-          {linkedMs && `, linked on ${new Date(linkedMs).toLocaleDateString()}`}
+          {linkedMs && `, added on ${new Date(linkedMs).toLocaleDateString()}`}
         </span>
       </p>
       <div className="buttons">
@@ -78,7 +78,7 @@ export function Device({ node, info, device, onRemoved }: Props) {
         {own && <FinishMove node={node} id={id} />}
         {mayManage && isInAccount && <MoveHere node={node} id={id} />}
         {mayManage && standing !== "removed" && (
-          <Button className="small danger" ask={askRemove} action={remove}>
+          <Button className="small danger" ask={askRemove} answers={{ yes: "Remove" }} action={remove}>
             Remove
           </Button>
         )}

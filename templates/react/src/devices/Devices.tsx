@@ -67,10 +67,10 @@ export function Devices({ node, room, pasted, hidden }: Props) {
           <Form
             autoFocus={Boolean(pasted)}
             className="form"
-            label="Paste a link or your secret"
+            label="Text from your other device, or your secret"
             button="Join"
             initial={pasted}
-            ask={ASK_JOIN}
+            ask={ASK_JOIN} answers={{ yes: "Add this device" }}
             onSave={account.join}
           />
         </>
@@ -85,7 +85,7 @@ function NewSecret({ secret, onCheck }: { secret: string; onCheck: (text: string
       <p className="hint">
         Save this secret in a password manager. It is gone once you reload or close this window.
       </p>
-      <p className="hint">You need it to link, move and remove devices. It is not a backup.</p>
+      <p className="hint">You need it to add, move and remove devices. It is not a backup.</p>
       <output className="card secret" aria-label="Your recovery secret">
         {secret}
       </output>

@@ -21,7 +21,7 @@ export function People({ room }: { room: Group }) {
             person={person}
             role={role}
             readOnly={readOnly}
-            state={online.includes(person) ? "here" : "offline"}
+            state={online.includes(person) ? "online" : "offline"}
           />
         ))}
         {away.map(({ person, role }) => (

@@ -1,7 +1,8 @@
 import { useRoom } from "kukuri-sidecar/react";
 
 import type { TabProps } from "../chat/Tabs";
-import { mayChangeName, NameForm } from "../shared/NameForm";
+import { mayTakePart } from "../model";
+import { NameForm } from "../shared/NameForm";
 import { Section } from "../shared/Section";
 import { People } from "./People";
 
@@ -10,7 +11,7 @@ export function PeopleTab({ node, room }: TabProps) {
   return (
     <>
       <People room={room} />
-      {mayChangeName(info) && (
+      {mayTakePart(info) && (
         <Section title="What the others call you">
           <NameForm node={node} room={room} label="Your new name" />
         </Section>

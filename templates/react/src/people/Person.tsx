@@ -1,7 +1,8 @@
 import type { RoomRole } from "kukuri-sidecar/page";
-import { Button } from "kukuri-sidecar/react";
+import { Button, useName } from "kukuri-sidecar/react";
 
 import type { Group } from "../model";
+import { Avatar } from "../shared/Avatar";
 import { useLabel } from "../shared/names";
 import { wordsOf } from "../shared/notes";
 import { Points } from "../shared/Points";
@@ -12,7 +13,8 @@ type Props = { room: Group; person: string; role: RoomRole; readOnly: boolean; s
 
 export function Person({ room, person, role, readOnly, state }: Props) {
   const name = useLabel(room, person);
-  const tellNotes = useTellNotes();
+  const plainName = useName(room, person).data;
+  const tellNotes = useTellNotes(room);
   // The owner manages admins and members, and an admin only members.
   const isOwner = room.role === "owner";
   const mayManage = isOwner ? role !== "owner" : room.role === "admin" && role === "member";
@@ -30,6 +32,7 @@ export function Person({ room, person, role, readOnly, state }: Props) {
 
   return (
     <li className="row">
+<Avatar id={person} name={plainName} />
       <p className="row-text">
         {name}
         {person === room.person && " (you)"}{" "}
@@ -41,7 +44,7 @@ export function Person({ room, person, role, readOnly, state }: Props) {
       {mayManage && (
         <div className="buttons">
           {isOwner && (
-            <Button className="small" ask={askRole} action={() => room.setRole(person, newRole)}>
+            <Button className="small" ask={askRole} answers={{ yes: `Make ${newRole}` }} action={() => room.setRole(person, newRole)}>
               Make {newRole}
             </Button>
           )}

@@ -17,7 +17,8 @@ type Props = {
 
 /** It asks first, with a preview of what the removal would do. */
 export function Remove({ room, id, whom, deviceOnly, hideMessages, ...attributes }: Props) {
-  const tellNotes = useTellNotes();
+  const tellNotes = useTellNotes(room);
+  const label = hideMessages ? "Remove and hide" : "Remove";
   const options = { deviceOnly, hideMessages };
 
   async function ask() {
@@ -34,8 +35,8 @@ export function Remove({ room, id, whom, deviceOnly, hideMessages, ...attributes
   }
 
   return (
-    <Button {...attributes} ask={ask} action={remove}>
-      {hideMessages ? "Remove and hide" : "Remove"}
+    <Button {...attributes} ask={ask} answers={{ yes: label }} action={remove}>
+{label}
     </Button>
   );
 }

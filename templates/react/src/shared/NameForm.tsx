@@ -1,13 +1,8 @@
-import { Form, type RoomInfo, useAccount } from "kukuri-sidecar/react";
+import { Form, useAccount } from "kukuri-sidecar/react";
 
 import type { Connection, Group } from "../model";
 
 type Props = { node: Connection; room: Group; label: string; autoFocus?: boolean };
-
-/** Where only admins post, a member can still choose a name. */
-export function mayChangeName({ standing, ruling }: Pick<RoomInfo, "standing" | "ruling">) {
-  return standing === "active" && ruling !== "read_only";
-}
 
 export function NameForm({ node, room, label, autoFocus }: Props) {
   const account = useAccount(node);

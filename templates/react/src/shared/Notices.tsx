@@ -3,12 +3,16 @@ import { type ReactNode, useCallback, useState } from "react";
 import { Points } from "./Points";
 import { type Tell, TellContext } from "./tell";
 
-/** Shows what its children `tell`, until the user dismisses it. */
-export function Notices({ children }: { children: ReactNode }) {
-  const [notices, setNotices] = useState<{ text: string; points: string[] }[]>([]);
-  const tell: Tell = useCallback((text, points = []) => {
-    setNotices((earlier) => [...earlier, { text, points }]);
+type Notice = { text: string; points: string[]; roomId?: string };
+
+/** Shows what its children `tell`, until the user dismisses it. What is about a group stays there. */
+export function Notices({ roomId, children }: { roomId?: string; children: ReactNode }) {
+  const [all, setAll] = useState<Notice[]>([]);
+  const tell: Tell = useCallback((text, points = [], about) => {
+    setAll((earlier) => [...earlier, { text, points, roomId: about }]);
   }, []);
+  const isShown = (notice: Notice) => !notice.roomId || notice.roomId === roomId;
+  const notices = all.filter(isShown);
 
   return (
     <TellContext value={tell}>
@@ -17,11 +21,11 @@ export function Notices({ children }: { children: ReactNode }) {
           <div className="grow">
             {notices.map((notice, at) => (
               <div key={at} className="notice" role="alert">
-                <Points {...notice} />
+                <Points text={notice.text} points={notice.points} />
               </div>
             ))}
           </div>
-          <button className="small" onClick={() => setNotices([])}>
+          <button className="small" onClick={() => setAll(all.filter((one) => !isShown(one)))}>
             Dismiss
           </button>
         </div>

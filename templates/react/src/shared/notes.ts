@@ -10,14 +10,14 @@ const WORDS: Record<string, string | ((values: Note["values"]) => string)> = {
   writes_unconfirmed: "Nobody has confirmed your latest changes, so some may be lost.",
   leave_unheard: "Nobody is online, so the others will still list you.",
   last_admin: "Nobody can invite or remove people afterwards.",
-  last_admin_unless_linked: "Unless your open link is used, no admin is left.",
+  last_admin_unless_linked: "No admin is left, unless the device that you are adding joins.",
   last_owner_device: "Nobody can appoint or remove an admin again.",
   admins_only_stays: "Members can never post again.",
   read_only_stays: "Whoever is read-only stays so for good.",
   hidden_stays: "Hidden messages stay hidden for good.",
   approval_stays_open: "Nobody will answer requests to join.",
-  person_key_leaves: "Your other devices can no longer link or remove devices.",
-  invitations_ended: ({ uses }) => `Open invitations or links stop working (uses left: ${uses}).`,
+  person_key_leaves: "Your other devices can no longer add or remove devices.",
+  invitations_ended: ({ uses }) => `Open invitations stop working (uses left: ${uses}).`,
 
   // Removing and moderating
   device_holds_key: "This device may hold a key with which a thief can add another.",
@@ -25,14 +25,18 @@ const WORDS: Record<string, string | ((values: Note["values"]) => string)> = {
   removal_unheard: UNHEARD,
   only_removed_online: UNHEARD,
   withdrawal_unheard: "Stay online: the others honour the invitation until they hear of this.",
-  older_versions_show_hidden: "Members with an old app still see the messages.",
+  older_versions_show_hidden: "Members who have not updated this app may still see the messages.",
   not_hidden: "The person is removed, but the messages could not be hidden.",
-  not_enforced: "An old or modified app can still write. If so, use Remove and hide.",
+  not_enforced: "Somebody with a modified app can still write. If that happens, use Remove and hide.",
 
   // A public link
   addresses_visible: "Whoever has it can find the members' IP addresses, for ever.",
   joining_can_be_disturbed: "With a modified app, they can also disturb others who join.",
-  needs_updated_keeper: "The group needs an up-to-date keeper, which holds the requests.",
+  needs_updated_keeper: ({ keepers }) =>
+    Array.isArray(keepers) && keepers.length > 0
+      ? "Keep the group's always-on computer (its keeper) up to date, so that joining is reliable."
+      : "To make joining reliable, first add a keeper: an always-on computer that stores the group " +
+        "without being able to read it.",
 };
 
 /** The sidecar's English, as a sentence with short ids. */

@@ -1,0 +1,36 @@
+import { useMembers, usePeople, useRoom, useSync } from "kukuri-sidecar/react";
+
+import type { Group } from "../model";
+import { labelOf } from "../shared/names";
+
+const MOST_NAMES = 3;
+const listOf = (names: string[]) => new Intl.ListFormat("en").format(names);
+
+function onlineText(names: string[]) {
+  if (names.length === 0) return "Nobody else is online";
+  if (names.length > MOST_NAMES) return `${names.length} others are online`;
+  return `${listOf(names)} ${names.length === 1 ? "is" : "are"} online`;
+}
+
+/** Who is online, and whether another device has all that this one wrote. */
+export function Status({ room }: { room: Group }) {
+  const { person: me, standing } = useRoom(room).data ?? room;
+  const people = usePeople(room).data;
+  const online = new Set(useMembers(room).data.map(({ person }) => person));
+  const sync = useSync(room).data;
+  const others = people.filter(({ person }) => person !== me && online.has(person));
+  const names = others.map(({ person, name }) => labelOf(people, person, name));
+  const isActive = standing === "active";
+
+  return (
+    <p className="chat-status hint">
+      {isActive && (
+        <span className={others.length > 0 ? "presence online" : "presence"}>
+          {onlineText(names)}
+        </span>
+      )}
+      {sync?.unsent && <span>Some changes are only on this device</span>}
+      {isActive && sync && !sync.unsent && people.length > 1 && <span>✓ All sent</span>}
+    </p>
+  );
+}
