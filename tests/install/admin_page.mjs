@@ -46,7 +46,7 @@ await withApp({ name, onlyKeys, viewport: onlyKeys ? WIDE : NARROW }, async ({ o
   assert.equal(await cem.button("Delete", cem.message("tomatoes")).count(), 0);
   await cem.open("People");
   await cem.row("Ada owner").waitFor();
-  assert.equal(await cem.field("People").getByRole("button").count(), 0);
+  assert.equal(await cem.page.getByRole("region", { name: "People" }).getByRole("button").count(), 0);
   await cem.check("people");
   await cem.open("Messages");
 

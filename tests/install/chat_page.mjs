@@ -166,7 +166,7 @@ try {
   await page.getByRole("button", { name: "Choir" }).waitFor({ state: "detached" });
 
   // A message is marked until another device has it, also after a reload.
-  const unsent = [row("On the train").getByText("not sent yet"), page.getByText("Some changes are only on this device")];
+  const unsent = [row("On the train").getByText("not sent yet"), page.getByText("Not all sent yet")];
   await adaNode.setOffline(true);
   await type("Message", "On the train");
   await unsent[0].waitFor();

@@ -3,6 +3,15 @@ import assert from "node:assert/strict";
 
 import { getsFocus, NARROW, WIDE, withApp } from "./template_kit.mjs";
 
+function hasWholeWords({ firstChild: text }) {
+  return [...text.data.matchAll(/\S+/g)].every(({ 0: word, index }) => {
+    const range = new Range();
+    range.setStart(text, index);
+    range.setEnd(text, index + word.length);
+    return range.getClientRects().length === 1;
+  });
+}
+
 await withApp({ name: "member" }, async ({ open, nodeOf }) => {
   const [ada, ben, adaNode, cemNode] = await Promise.all([open("ada"), open("ben"), nodeOf("ada"), nodeOf("cem")]);
   await ada.type("Name of a new group", "Allotment society");
@@ -55,8 +64,7 @@ await withApp({ name: "member" }, async ({ open, nodeOf }) => {
   await cemNode.join(link);
   for (const text of ["Hello", "Is the gate open?"]) await ben.type("Message", text);
   const entry = ada.button(/^Allotment society\s*1 asking to join\s*2$/);
-  const isWhole = (name) => name.scrollWidth <= name.clientWidth && name.clientHeight < 30;
-  assert.ok(await entry.getByText("Allotment society").evaluate(isWhole));
+  assert.ok(await entry.getByText("Allotment society").evaluate(hasWholeWords));
   await ada.check("badges");
   await ada.page.setViewportSize(NARROW);
   await ada.button("Menu with news").waitFor();
@@ -95,7 +103,7 @@ await withApp({ name: "member" }, async ({ open, nodeOf }) => {
   await ben.check("addresses");
 
   // Read-only, he gets neither reaction buttons nor a form for his name.
-  const { person } = room.people.find(({ name }) => name === "Ben");
+  const { person } = room.people.find(({ role }) => role === "member");
   await room.setReadOnly(person, true);
   await ben.sees("An admin has made you read-only.");
   assert.equal(await ben.button(/👍/).count(), 0);

@@ -3,9 +3,14 @@ import { join } from "node:path";
 
 import { NARROW, withApp } from "./template_kit.mjs";
 
-await withApp({ name: "pictures", viewport: { width: 960, height: 660 } }, async ({ open, nodeOf }) => {
+await withApp({ name: "pictures", viewport: { width: 960, height: 600 } }, async ({ open, nodeOf }) => {
   const [ada, ...nodes] = await Promise.all([open("ada"), ...["ada", "ben", "cem"].map(nodeOf)]);
   const { page } = ada;
+  // In this time zone it is ten in the morning, whenever the test runs.
+  const hoursAhead = ((new Date().getUTCHours() + 26) % 24) - 12;
+  const devtools = await page.context().newCDPSession(page);
+  await devtools.send("Emulation.setTimezoneOverride", { timezoneId: `Etc/GMT${hoursAhead < 0 ? "" : "+"}${hoursAhead}` });
+  await page.reload();
   await ada.type("Name of a new group", "Allotment society");
   await ada.type("Your name", "Ada");
   await ada.sees("No messages yet");
@@ -39,19 +44,22 @@ await withApp({ name: "pictures", viewport: { width: 960, height: 660 } }, async
   await say(room, "Thanks! The key is in the shed.");
   for (const one of [ben, cem]) await one.react(offer, "👍");
   await ada.button("👍 2").waitFor();
-  for (const text of [/(Ben and Cem|Cem and Ben) are online/, "All sent"]) await ada.sees(text);
+  await ada.sees(/(Ben and Cem|Cem and Ben) are online/);
   await page.waitForFunction(() => document.title === "Allotment society");
+  await room.markRead();
+  await room.synced({ sent: true });
   await page.mouse.move(0, 0);
   await ada.field("Message").blur();
 
   async function save(name) {
-    await page.screenshot({ path: join(process.argv[2], `${name}.png`) });
     await ada.check(name);
+    await ada.sees("✓ All sent");
+    await page.screenshot({ path: join(process.argv[2], `${name}.png`) });
   }
   await save("template");
   await page.emulateMedia({ colorScheme: "dark" });
   await save("template-dark");
   await page.emulateMedia({ colorScheme: "light" });
-  await page.setViewportSize({ ...NARROW, height: 720 });
+  await page.setViewportSize({ ...NARROW, height: 680 });
   await save("template-narrow");
 });

@@ -49,7 +49,7 @@ export function Menu({ title, rooms, chosen, onChoose }: Props) {
           <GroupLink key={room.id} room={room} {...linkTo(room.id)} />
         ))}
         <hr />
-<button {...linkTo("new")}>+ Create or join</button>
+        <button {...linkTo("new")}>+ Create or join</button>
         <button {...linkTo("devices")}>Devices</button>
       </div>
     </nav>
@@ -61,10 +61,10 @@ function GroupLink({ room, ...link }: { room: Group } & ComponentProps<"button">
   const unread = useUnread(room).data;
   const requests = useJoinRequests(room).data.length;
   return (
-    <button {...link} title={name ?? undefined}>
+    <button {...link}>
       <Avatar id={room.id} name={name} />
       <span className="grow">
-        <span className="one-line">{name ?? "Unnamed group"}</span>
+        <span>{name ?? "Unnamed group"}</span>
         {requests > 0 && <span className="hint one-line">{requests} asking to join</span>}
       </span>
       {unread > 0 && <span className="badge">{unread}</span>}

@@ -15,7 +15,13 @@ export function Welcome({ title, onCreate, onJoin }: Props) {
       <h2 className="page-title">Talk without a server</h2>
       <p className="hint">A group is encrypted, and stored on the devices of its people.</p>
       <h3 className="section-title">Start a group</h3>
-      <Form autoFocus className="form" label="Name of a new group" button="Create" onSave={onCreate} />
+      <Form
+        autoFocus
+        className="form"
+        label="Name of a new group"
+        button="Create"
+        onSave={onCreate}
+      />
       <h3 className="section-title">Join a group</h3>
       <label className="field">
         <span className="hint">With a public link, first tell the admins who you are.</span>
@@ -25,7 +31,12 @@ export function Welcome({ title, onCreate, onJoin }: Props) {
           onChange={(event) => setGreeting(event.target.value)}
         />
       </label>
-      <Form className="form" label="Paste an invitation" button="Join" onSave={(text) => onJoin(text, greeting.trim())} />
+      <Form
+        className="form"
+        label="Paste an invitation"
+        button="Join"
+        onSave={(text) => onJoin(text, greeting.trim())}
+      />
     </main>
   );
 }

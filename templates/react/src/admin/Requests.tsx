@@ -42,7 +42,8 @@ export function Requests({ room }: { room: Group }) {
       {requests.length > 1 && (
         <Button
           className="small"
-          ask={`Decline all ${requests.length} requests?`} answers={{ yes: "Decline all" }}
+          ask={`Decline all ${requests.length} requests?`}
+          answers={{ yes: "Decline all" }}
           action={declineAll}
         >
           Decline all

@@ -53,7 +53,12 @@ export function Actions({ room, message, tabIndex, isMine, isEditing, onEdit }: 
         OFFERED_EMOJIS.map((emoji) => {
           const own = reactions.some((one) => one.emoji === emoji && one.own);
           return (
-            <Button key={emoji} {...chip} aria-pressed={own} action={() => room.react(id, emoji, !own)}>
+            <Button
+              key={emoji}
+              {...chip}
+              aria-pressed={own}
+              action={() => room.react(id, emoji, !own)}
+            >
               {emoji}
             </Button>
           );

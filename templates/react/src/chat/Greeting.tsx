@@ -22,7 +22,13 @@ export function Greeting({ node, room }: { node: Connection; room: Group }) {
           Your greeting is now <q>{saved}</q>
         </p>
       )}
-      <Form autoFocus className="form" label="Tell the admins who you are" button="Send" onSave={save} />
+      <Form
+        autoFocus
+        className="form"
+        label="Tell the admins who you are"
+        button="Send"
+        onSave={save}
+      />
     </>
   );
 }

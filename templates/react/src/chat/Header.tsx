@@ -22,16 +22,25 @@ export function Header({ room, title, onInvite }: Props) {
   const names = people.map(({ person, name }) => labelOf(people, person, name));
   return (
     <header className="chat-header">
-        <h2 className="chat-title one-line">
-          {title} <span className="hint">{names.join(", ")}</span>
-</h2>
+      <h2 className="chat-title one-line">
+        {title} <span className="hint">{names.join(", ")}</span>
+      </h2>
       <div className="buttons">
-        {isAdmin(role) && <Button className="small primary" action={onInvite}>Invite</Button>}
-        <Button className="small" ask={askLeave} answers={{ yes: "Leave" }} action={() => leave(room)}>
+        {isAdmin(role) && (
+          <Button className="small primary" action={onInvite}>
+            Invite
+          </Button>
+        )}
+        <Button
+          className="small"
+          ask={askLeave}
+          answers={{ yes: "Leave" }}
+          action={() => leave(room)}
+        >
           Leave
         </Button>
       </div>
-<Status room={room} />
-</header>
+      <Status room={room} />
+    </header>
   );
 }

@@ -64,14 +64,24 @@ export const Message = memo(function Message({ room, message, lastTime, lastPers
           <div className="message-body" title={hourOf(time)}>
             {file && <Attachment room={room} file={file} tabIndex={tabIndex} />}
             {isEditing && (
-              <Form autoFocus multiline className="form" label="New text" button="Save" initial={text} onSave={save} />
+              <Form
+                autoFocus
+                multiline
+                className="form"
+                label="New text"
+                button="Save"
+                initial={text}
+                onSave={save}
+              />
             )}
             {!isEditing && text && (
               <p className="bubble" dir="auto">
                 <Text text={text} tabIndex={tabIndex} />
               </p>
             )}
-            {!text && !file && <p className="placeholder hint">This app cannot show this message.</p>}
+            {!text && !file && (
+              <p className="placeholder hint">This app cannot show this message.</p>
+            )}
             {marks.length > 0 && <p className="marks hint">{marks.join(" · ")}</p>}
             <Reactions room={room} message={message} tabIndex={tabIndex} />
           </div>

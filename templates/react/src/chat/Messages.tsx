@@ -44,7 +44,13 @@ function Empty({ room }: { room: Group }) {
 }
 
 export function Messages({ ref, room }: { ref: RefObject<HTMLDivElement | null>; room: Group }) {
-  const { status, data: messages, error, hasOlder, loadOlder } = useMessages(room, { folded: true });
+  const {
+    status,
+    data: messages,
+    error,
+    hasOlder,
+    loadOlder,
+  } = useMessages(room, { folded: true });
   const rows = useMarkRead(room, messages);
   const hintId = useId();
   useEffect(() => keepFocus(ref.current!), [ref]);
@@ -76,7 +82,7 @@ export function Messages({ ref, room }: { ref: RefObject<HTMLDivElement | null>;
               room={room}
               message={message}
               lastTime={messages[at - 1]?.time}
- lastPerson={messages[at - 1]?.person}
+              lastPerson={messages[at - 1]?.person}
             />
           ))}
         </div>

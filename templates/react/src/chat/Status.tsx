@@ -29,7 +29,7 @@ export function Status({ room }: { room: Group }) {
           {onlineText(names)}
         </span>
       )}
-      {sync?.unsent && <span>Some changes are only on this device</span>}
+      {sync?.unsent && <span title="Some changes are only on this device.">Not all sent yet</span>}
       {isActive && sync && !sync.unsent && people.length > 1 && <span>✓ All sent</span>}
     </p>
   );

@@ -8,7 +8,14 @@ export function Text({ text, tabIndex }: { text: string; tabIndex: number }) {
     at % 2 === 0 ? (
       part
     ) : (
-      <a key={at} href={part} target="_blank" rel="noreferrer" draggable={false} tabIndex={tabIndex}>
+      <a
+        key={at}
+        href={part}
+        target="_blank"
+        rel="noreferrer"
+        draggable={false}
+        tabIndex={tabIndex}
+      >
         {part}
       </a>
     ),

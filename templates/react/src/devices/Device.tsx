@@ -78,7 +78,12 @@ export function Device({ node, info, device, onRemoved }: Props) {
         {own && <FinishMove node={node} id={id} />}
         {mayManage && isInAccount && <MoveHere node={node} id={id} />}
         {mayManage && standing !== "removed" && (
-          <Button className="small danger" ask={askRemove} answers={{ yes: "Remove" }} action={remove}>
+          <Button
+            className="small danger"
+            ask={askRemove}
+            answers={{ yes: "Remove" }}
+            action={remove}
+          >
             Remove
           </Button>
         )}

@@ -70,7 +70,8 @@ export function Devices({ node, room, pasted, hidden }: Props) {
             label="Text from your other device, or your secret"
             button="Join"
             initial={pasted}
-            ask={ASK_JOIN} answers={{ yes: "Add this device" }}
+            ask={ASK_JOIN}
+            answers={{ yes: "Add this device" }}
             onSave={account.join}
           />
         </>

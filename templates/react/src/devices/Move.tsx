@@ -65,7 +65,12 @@ export function MoveHere({ node, id }: Props) {
   }
 
   return (
-    <Button className="small" ask={ASK_FETCH} answers={{ yes: "Fetch everything" }} action={() => move().finally(() => setProgress(""))}>
+    <Button
+      className="small"
+      ask={ASK_FETCH}
+      answers={{ yes: "Fetch everything" }}
+      action={() => move().finally(() => setProgress(""))}
+    >
       {progress || "Move from it"}
     </Button>
   );
@@ -118,14 +123,16 @@ export function FinishMove({ node, id }: Props) {
       <Button
         className="small"
         ask={() => ask(isWhole ? ASK_FINISH : ASK_PARTLY, isWhole)}
- answers={{ yes: "Finish the move" }} action={() => finish(isWhole)}
+        answers={{ yes: "Finish the move" }}
+        action={() => finish(isWhole)}
       >
         Finish the move to {target.name ?? "your new device"}
       </Button>
       {!isWhole && (
         <Button
           className="small danger"
-          ask={() => ask(ASK_GIVE_UP, true)} answers={{ yes: "Leave the account" }}
+          ask={() => ask(ASK_GIVE_UP, true)}
+          answers={{ yes: "Leave the account" }}
           action={() => finish(true)}
         >
           Give up the incomplete groups

@@ -22,7 +22,12 @@ export function InDoubt({ room, doubt }: { room: Group; doubt: RoomDoubt }) {
       {isAdmin(room.role) && (
         <div className="buttons">
           {!confirmed && (
-            <Button className="small" ask={`Do you trust ${whom}?`} answers={{ yes: "Confirm" }} action={() => room.confirm(id)}>
+            <Button
+              className="small"
+              ask={`Do you trust ${whom}?`}
+              answers={{ yes: "Confirm" }}
+              action={() => room.confirm(id)}
+            >
               Confirm
             </Button>
           )}

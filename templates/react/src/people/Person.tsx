@@ -32,7 +32,7 @@ export function Person({ room, person, role, readOnly, state }: Props) {
 
   return (
     <li className="row">
-<Avatar id={person} name={plainName} />
+      <Avatar id={person} name={plainName} />
       <p className="row-text">
         {name}
         {person === room.person && " (you)"}{" "}
@@ -44,7 +44,12 @@ export function Person({ room, person, role, readOnly, state }: Props) {
       {mayManage && (
         <div className="buttons">
           {isOwner && (
-            <Button className="small" ask={askRole} answers={{ yes: `Make ${newRole}` }} action={() => room.setRole(person, newRole)}>
+            <Button
+              className="small"
+              ask={askRole}
+              answers={{ yes: `Make ${newRole}` }}
+              action={() => room.setRole(person, newRole)}
+            >
               Make {newRole}
             </Button>
           )}

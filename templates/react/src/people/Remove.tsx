@@ -36,7 +36,7 @@ export function Remove({ room, id, whom, deviceOnly, hideMessages, ...attributes
 
   return (
     <Button {...attributes} ask={ask} answers={{ yes: label }} action={remove}>
-{label}
+      {label}
     </Button>
   );
 }

@@ -27,7 +27,8 @@ const WORDS: Record<string, string | ((values: Note["values"]) => string)> = {
   withdrawal_unheard: "Stay online: the others honour the invitation until they hear of this.",
   older_versions_show_hidden: "Members who have not updated this app may still see the messages.",
   not_hidden: "The person is removed, but the messages could not be hidden.",
-  not_enforced: "Somebody with a modified app can still write. If that happens, use Remove and hide.",
+  not_enforced:
+    "Somebody with a modified app can still write. If that happens, use Remove and hide.",
 
   // A public link
   addresses_visible: "Whoever has it can find the members' IP addresses, for ever.",
