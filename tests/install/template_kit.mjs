@@ -88,7 +88,7 @@ class Tab {
 
   /** Chooses a message, which shows its buttons. */
   async choose(text) {
-    if (!this.onlyKeys) return await this.message(text).click({ position: { x: 2, y: 2 } });
+    if (!this.onlyKeys) return await this.message(text).click({ position: { x: 12, y: 12 } });
     await this.reach(this.page.getByRole("log"));
     await this.reach(this.message(text), "ArrowUp");
   }

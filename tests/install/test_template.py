@@ -51,7 +51,7 @@ def test_the_pictures_of_the_manual_can_be_made(project: Path, tmp_path: Path) -
     for name in ("template.png", "template-narrow.png", "template-dark.png"):
         assert (tmp_path / name).stat().st_size < MAX_PICTURE_BYTES
         if os.environ.get("UPDATE_PICTURES") == "1":
-            shutil.copy(tmp_path / name, ROOT / "docs/pictures")
+            shutil.copy(tmp_path / name, ROOT / "docs/pictures" / name)
 
 
 def test_the_page_takes_everyday_input(project: Path) -> None:
