@@ -33,9 +33,14 @@ vendor: ##* DIR=../my-app [PLATFORMS=win-64]: add this system's program to a pro
 	@$(if $(FROZEN),,$(MAKE) --silent --no-print-directory $(or $(PLATFORMS:%=dist/%/start),$(BINARY)))
 	@$(PACKER) build/vendor.py $(or $(GIVEN),$(PLATFORMS:%=dist/%/kukuri-sidecar),$(dir $(BINARY)))
 
-new-test: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## make a project of each template, delete the clone, and run all but the window (needs the npm registry)
+new-test: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## make a project of each template, delete the clone, and run all but the window; follow the tutorial (needs the npm registry)
 	@build/need.sh node npm chromium cargo webkit
-	$(PY) -m pytest -q -m slow tests/install/test_new_projects.py tests/install/test_template.py $(ARGS)
+	$(PY) -m pytest -q -m slow tests/install/test_new_projects.py tests/install/test_template.py tests/install/test_tutorial.py $(ARGS)
+OTHER_BUILDS += install/test_tutorial.py
+
+new-deb: $(CAN_TEST) $(BINARY) ## follow the tutorial to its .deb, and check the page and the sidecar in it (needs cargo and both registries)
+	@build/need.sh node npm cargo webkit
+	CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)" PYTHONPATH=sidecar:tests $(PY) -m install.tutorial_deb
 
 npm-folder: $(or $(GIVEN),$(BINARY)) ## client and program in dist/npm; npm runs this when it installs from a folder or from git
 	@$(PACKER) build/npm_folder.py dist/npm $(or $(GIVEN),$(dir $(BINARY)))

@@ -1,6 +1,6 @@
-"""Time from a clone to the tutorial's first message, for 0.3.0 and the last commit: `make bench-setup`.
+"""Time from a clone to the terminal app's first message, for 0.3.0 and the last commit: `make bench-setup`.
 
-Each follows its own tutorial with an empty home, so pip and PyInstaller have no cache.
+Each follows its own guide with an empty home, so pip and PyInstaller have no cache.
 """
 
 import argparse
@@ -11,12 +11,14 @@ import time
 from pathlib import Path
 
 from install.projects import EmptyProject
-from install.tutorial import BLOCK
+from install.terminal_app import BLOCK
 from packages.install_on_windows import LOOPBACK
 from peers.released import FIFTH
 from peers.sidecar import ROOT
 
 MAX_RATIO = 0.5
+# In a commit without the guide, the terminal app is the tutorial.
+PAGES = ("docs/guides/terminal-app.md", "docs/tutorial.md")
 # These would lead to caches outside the home, or pass on the settings of our own make.
 NOT_INHERITED = ("XDG_", "PIP_CACHE", "PYINSTALLER_", "MAKE", "MFLAGS", "PYTHONPATH", "KUKURI_")
 
@@ -30,7 +32,8 @@ def measure(commit: str, folder: Path) -> float:
     project.env = {name: value for name, value in os.environ.items() if not name.startswith(NOT_INHERITED)}
     project.env |= own | LOOPBACK | {"KUKURI_SIDECAR_ENABLE_DHT": "false"}
     project.run(f"git clone '{ROOT}' ../kukuri-sidecar && git -C ../kukuri-sidecar checkout {commit}")
-    blocks = BLOCK.findall((folder / "kukuri-sidecar" / "docs/tutorial.md").read_text("utf-8"))
+    page = next(path for name in PAGES if (path := folder / "kukuri-sidecar" / name).exists())
+    blocks = BLOCK.findall(page.read_text("utf-8"))
     commands, app = (code for _, _, code in blocks[:2])
 
     print(commit[:8], flush=True)

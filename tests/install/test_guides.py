@@ -15,13 +15,15 @@ import pytest
 
 from install.guides import NODE, PYTHON, README, TAURI, apps, blocks, commands, files, shopping_list, ways
 from install.projects import NODE_TYPES, RUNTIMES, TOOLS, YARNS, EmptyProject, clone
-from install.tutorial import Reader
+from install.terminal_app import Reader
 from kukuri_sidecar import __version__
+from peers.launcher import BINARY
 from peers.sidecar import ROOT
 
 pytestmark = pytest.mark.e2e
 
 WAYS = ways()
+TERMINAL_APP = ROOT / "docs/guides/terminal-app.md"
 VERSION = f"kukuri-sidecar {__version__}\n"
 # An untyped client would accept the wrong lines, and tsc would report the unused directives.
 TYPED = """import { Kukuri, RpcError } from "kukuri-sidecar";
@@ -175,7 +177,7 @@ def test_the_chats_outlive_every_kind_of_payload(installed: Installed) -> None:
 
 
 @pytest.mark.long
-def test_the_tutorial_does_what_it_shows(workspace: Path) -> None:
+def test_the_terminal_app_does_what_it_shows(workspace: Path) -> None:
     project = EmptyProject(workspace / "fridge")
     (project.folder / "package.json").unlink()
     # Offline, npx cannot download esbuild, but it also looks in the folders above the project.
@@ -184,7 +186,18 @@ def test_the_tutorial_does_what_it_shows(workspace: Path) -> None:
     reader = Reader(project)
     with project.dht() as env:
         project.env |= env
-        reader.follow()
+        reader.follow(TERMINAL_APP.read_text("utf-8").partition("## The same in Python")[0])
+        project.write(files(TERMINAL_APP))
+        python = f"{quote(sys.executable)} -u fridge.py Cem"
+        client = {"PYTHONPATH": str(ROOT / "packages/python"), "KUKURI_SIDECAR_BIN": str(BINARY)}
+        with project.start("node fridge.mjs Ada") as ada:
+            ada.shows("Keepers:")
+            ada.type("invite")
+            with project.start(f"{python} {ada.shows('Invitation:')[0]}", **client) as cem:
+                cem.shows("Ada says: Back at six", "List: ['rice']")
+                for line in ("buy tea", "got rice", "say Hello"):
+                    cem.type(line)
+                ada.shows("List: [ 'tea' ]", "Cem says: Hello")
     photos = dict(re.findall(r"Ada shows (\S+) at (.*)", "\n".join(reader.seen["Ben"])))
     for name in ("cake.png", "cat.png"):
         assert Path(photos[name]).is_relative_to(project.folder / "profiles/Ben")

@@ -1,92 +1,102 @@
-"""Follows docs/tutorial.md as a reader does: edits the file, types into terminals, and reads them."""
+"""Follows docs/tutorial.md as a reader does: runs its commands, and edits the files that it names."""
 
+import json
 import os
 import re
-import select
 import signal
-from contextlib import ExitStack
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from shlex import quote
 
-from install.projects import PATIENCE_S, EmptyProject, Terminal
-from kits.pidfd import pidfd_open
+from install.projects import EmptyProject, clone
+from install.terminal_app import BLOCK
+from peers.launcher import BINARY
 from peers.sidecar import ROOT
 
 TUTORIAL = ROOT / "docs/tutorial.md"
-BLOCK = re.compile(r"(.*?)```(\w+)\n(.*?)```", re.DOTALL)
-INVITATION = "kukuritopic…"
+CREATE = re.compile(r"Create `([^`]+)`:$")
+CHANGE = re.compile(r"In `([^`]+)`, (add this above|replace) the line that begins with `([^`]+)`:$")
+# The only departure from the page: a test listens on loopback, and on a port that is free.
+PUBLIC_BIND, OWN_BIND = "--bind 0.0.0.0:4433", "--bind 127.0.0.1:0"
 
 
-def family(pid: int) -> list[int]:
-    """Return a process and all that descend from it."""
-    children = " ".join(task.read_text() for task in Path(f"/proc/{pid}/task").glob("*/children"))
-    return [pid, *(one for child in children.split() for one in family(int(child)))]
+def steps() -> list[str]:
+    """Return the text of each numbered step."""
+    return re.split(r"^## \d+\. ", TUTORIAL.read_text("utf-8"), flags=re.MULTILINE)[1:]
 
 
 class Reader:
-    def __init__(self, project: EmptyProject) -> None:
-        self._project = project
-        self._terminals: dict[str, tuple[Terminal, ExitStack]] = {}
-        self._invitation = ""
-        self.seen: dict[str, list[str]] = {}
+    def __init__(self, shell: EmptyProject, running: ExitStack) -> None:
+        self.shell = shell
+        self.ticket = ""
+        self._running = running
 
-    def follow(self) -> None:
-        try:
-            for prose, language, code in BLOCK.findall(TUTORIAL.read_text("utf-8")):
-                sentence = " ".join(prose.split()).rpartition(". ")[2]
-                {"sh": self._run, "js": self._edit, "console": self._play}[language](sentence, code)
-        finally:
-            for _, stack in self._terminals.values():
-                stack.close()
+    def follow(self, step: str) -> str:
+        """Do what a step says, and return what its commands have printed."""
+        printed = ""
+        for prose, language, code in BLOCK.findall(step):
+            if language == "sh":
+                printed += "".join(self._run(line) for line in code.splitlines())
+            else:
+                self._edit(" ".join(prose.split()), code.replace("TICKET", self.ticket))
+        return printed
 
-    def _run(self, _sentence: str, code: str) -> None:
-        for line in code.splitlines():
-            self._project.run(line)
-
-    def _edit(self, sentence: str, code: str) -> None:
-        order, quoted = re.fullmatch(r"(?:.* )?(Create|Add|Replace) [^`]*`(.+)`:", sentence).groups()
-        if order == "Replace":
-            lines = self._file.read_text("utf-8").splitlines(keepends=True)
-            (index,) = (index for index, line in enumerate(lines) if line.startswith(quoted))
-            lines[index] = code
+    def _run(self, line: str) -> str:
+        if line.startswith("cd "):
+            self.shell.folder = (self.shell.folder / line.removeprefix("cd ")).resolve()
+        elif line == "npm run dev":
+            with self.shell.start(line) as terminal:
+                terminal.shows("  ➜  Local:")
+        elif " serve keeper " in line:
+            assert PUBLIC_BIND in line
+            self.ticket = json.loads(self.keep_running(line.replace(PUBLIC_BIND, OWN_BIND)))["ticket"]
         else:
-            self._file: Path = self._project.folder / quoted
-            lines = [self._file.read_text("utf-8"), code] if order == "Add" else [code]
-        self._file.write_text("".join(lines), "utf-8")
+            return self.shell.run(line)
+        return ""
 
-    def _play(self, sentence: str, transcript: str) -> None:
-        who = re.fullmatch(r"In (?:the )?(\w+)'s terminal:", sentence)[1]
-        for action, output in re.findall(r"([$>] .*\n|\^C\n)?((?:[^$>^].*\n)*)", transcript):
-            line = action[2:].strip().replace(INVITATION, self._invitation)
-            if action.startswith("$") and not output:
-                self._project.run(line)
-            elif action.startswith("$"):
-                assert who not in self._terminals, f"{who}'s terminal is busy"
-                stack = ExitStack()
-                self._terminals[who] = stack.enter_context(self._project.start(line)), stack
-            elif action.startswith(">"):
-                self._terminals[who][0].type(line)
-            elif action:
-                self._interrupt(who)
-            self._expect(who, output.splitlines())
+    def keep_running(self, line: str) -> str:
+        """Start a server that lasts as long as the reader, and return its first line."""
+        options = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "process_group": 0}
+        server = subprocess.Popen(["sh", "-c", line], cwd=self.shell.folder, env=self.shell.env, **options)
+        self._running.enter_context(server)
+        self._running.callback(os.killpg, server.pid, signal.SIGKILL)
+        return server.stdout.readline()
 
-    def _interrupt(self, who: str) -> None:
-        terminal, stack = self._terminals.pop(who)
-        with stack:
-            # Whoever has quit must be gone, or the step with the keeper would prove nothing.
-            processes = [pidfd_open(pid) for pid in family(terminal.process.pid)]
-            os.killpg(terminal.process.pid, signal.SIGINT)
-            for process in processes:
-                stack.callback(os.close, process)
-                assert select.select([process], [], [], PATIENCE_S)[0]
+    def _edit(self, prose: str, code: str) -> None:
+        if created := CREATE.search(prose):
+            path = self.shell.folder / created[1]
+            path.parent.mkdir(exist_ok=True)
+            path.write_text(code, "utf-8")
+            return
+        change = CHANGE.search(prose)
+        assert change, f"the page does not say where this goes:\n{code}"
+        name, order, start = change.groups()
+        lines = (self.shell.folder / name).read_text("utf-8").splitlines(keepends=True)
+        found = [index for index, line in enumerate(lines) if line.lstrip().startswith(start)]
+        assert len(found) == 1, f"{len(found)} lines of {name} begin with {start}"
+        lines[found[0]] = code if order == "replace" else code + lines[found[0]]
+        self.shell.write({name: "".join(lines)})
 
-    def _expect(self, who: str, shown: list[str]) -> None:
-        """Read until each line of the page has come, in any order, as the app's loops run side by side."""
-        missing = {line: re.escape(line).replace("…", ".+") for line in shown}
-        seen = self.seen.setdefault(who, [])
-        while missing:
-            line = self._terminals[who][0].process.stdout.readline()
-            assert line, f"{who}'s terminal has not shown {[*missing]}, only {seen}"
-            seen.append(line := line.removesuffix("\n"))
-            missing = {text: pattern for text, pattern in missing.items() if not re.fullmatch(pattern, line)}
-            if invitation := re.search(r"kukuritopic\w+", line):
-                self._invitation = invitation[0]
+
+@contextmanager
+def reader_in_a_clone(workspace: Path) -> Iterator[Reader]:
+    """Give a reader whose "real network" is a DHT on loopback."""
+    shell = EmptyProject(workspace / "kukuri-sidecar")
+    clone(shell.folder)
+    # npm and cargo need their registries, and so the user's settings. The profiles go into the workspace.
+    del shell.env["npm_config_offline"]
+    shell.env = {
+        **os.environ,
+        **shell.env,
+        "HOME": str(Path.home()),
+        "XDG_DATA_HOME": str(workspace / "data"),
+    }
+    shell.env |= {"PYTHONPATH": "", "NO_COLOR": "1", "npm_config_prefer_offline": "true"}
+    shell.env["KUKURI_SIDECAR_RELAY__MODE"] = "disabled"
+    with ExitStack() as running:
+        reader = Reader(shell, running)
+        (address,) = json.loads(reader.keep_running(f"{quote(str(BINARY))} serve dht"))["addresses"]
+        shell.env["KUKURI_SIDECAR_DHT__BOOTSTRAP_NODES"] = address
+        yield reader
