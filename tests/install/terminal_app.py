@@ -1,4 +1,4 @@
-"""Follows docs/guides/terminal-app.md as a reader does: edits the file, types into terminals, and reads them."""
+"""Follows docs/guides/terminal-app.md: edits the file, types into terminals, and reads them."""
 
 import os
 import re

@@ -37,7 +37,7 @@ await withServer((first) =>
 await withServer(async (api) => {
   const [room] = await (await api.node("ada")).remembered();
   await room.state.set("list/tea", TEA);
-  await until("the tea is sent", async () => !(await room.synced()).unsent);
+  assert.equal((await room.synced({ sent: true, timeoutMs: 120_000 })).unsent, false);
 });
 
 await withServer(async (api) => {
