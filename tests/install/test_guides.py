@@ -187,7 +187,7 @@ def test_the_terminal_app_does_what_it_shows(workspace: Path) -> None:
     with project.dht() as env:
         project.env |= env
         reader.follow(TERMINAL_APP.read_text("utf-8").partition("## The same in Python")[0])
-        project.write(files(TERMINAL_APP))
+        project.write({"fridge.py": files(TERMINAL_APP)["fridge.py"]})
         python = f"{quote(sys.executable)} -u fridge.py Cem"
         client = {"PYTHONPATH": str(ROOT / "packages/python"), "KUKURI_SIDECAR_BIN": str(BINARY)}
         with project.start("node fridge.mjs Ada") as ada:
