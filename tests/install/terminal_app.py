@@ -20,6 +20,16 @@ def family(pid: int) -> list[int]:
     return [pid, *(one for child in children.split() for one in family(int(child)))]
 
 
+def interrupt(terminal: Terminal) -> None:
+    """Press Ctrl-C, and wait until the program and its sidecar have ended."""
+    processes = [pidfd_open(pid) for pid in family(terminal.process.pid)]
+    os.killpg(terminal.process.pid, signal.SIGINT)
+    with ExitStack() as stack:
+        for process in processes:
+            stack.callback(os.close, process)
+            assert select.select([process], [], [], PATIENCE_S)[0]
+
+
 class Reader:
     def __init__(self, project: EmptyProject) -> None:
         self._project = project
@@ -71,11 +81,7 @@ class Reader:
         terminal, stack = self._terminals.pop(who)
         with stack:
             # Whoever has quit must be gone, or the step with the keeper would prove nothing.
-            processes = [pidfd_open(pid) for pid in family(terminal.process.pid)]
-            os.killpg(terminal.process.pid, signal.SIGINT)
-            for process in processes:
-                stack.callback(os.close, process)
-                assert select.select([process], [], [], PATIENCE_S)[0]
+            interrupt(terminal)
 
     def _expect(self, who: str, shown: list[str]) -> None:
         """Read until each line of the page has come, in any order, as the app's loops run side by side."""

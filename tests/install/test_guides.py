@@ -15,7 +15,7 @@ import pytest
 
 from install.guides import NODE, PYTHON, README, TAURI, apps, blocks, commands, files, shopping_list, ways
 from install.projects import NODE_TYPES, RUNTIMES, TOOLS, YARNS, EmptyProject, clone
-from install.terminal_app import Reader
+from install.terminal_app import Reader, interrupt
 from kukuri_sidecar import __version__
 from peers.launcher import BINARY
 from peers.sidecar import ROOT
@@ -198,6 +198,8 @@ def test_the_terminal_app_does_what_it_shows(workspace: Path) -> None:
                 for line in ("buy tea", "got rice", "say Hello"):
                     cem.type(line)
                 ada.shows("List: [ 'tea' ]", "Cem says: Hello")
+                interrupt(cem)
+            interrupt(ada)
     photos = dict(re.findall(r"Ada shows (\S+) at (.*)", "\n".join(reader.seen["Ben"])))
     for name in ("cake.png", "cat.png"):
         assert Path(photos[name]).is_relative_to(project.folder / "profiles/Ben")
