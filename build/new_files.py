@@ -23,12 +23,13 @@ class Template:
     tools: tuple[str, ...]  # For need.sh.
     start: str
     unusable: str  # Its path cannot have these: ":" splits PATH, and "#" and "?" end Vite's URLs.
+    window_tools: tuple[str, ...] = ()  # The page runs in a browser without these.
 
 
 TEMPLATES = {
     "react": Template(("react",), ("node", "npm", "vite"), "npm run dev", ":#?"),
     "tauri": Template(
-        ("react", "tauri"), ("node", "npm", "vite", "cargo", "webkit"), "npm run tauri dev", ":#?"
+        ("react", "tauri"), ("node", "npm", "vite"), "npm run tauri dev", ":#?", ("cargo", "webkit")
     ),
     "node": Template(("node",), ("node", "npm"), "node list.mjs milk", ":"),
     "python": Template(("python",), (), f"{VENV_PYTHON} list.py milk", ":"),

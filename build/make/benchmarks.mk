@@ -11,7 +11,7 @@ BUDGETED_BUILD := $(if $(filter --binary --binary=% --source --from,$(ARGS)),,$(
 bench-rpc: $(CAN_TEST) $(BINARY) ## [ARGS=--anchor]: start-up, memory, round trips and exit times of the frozen binary beside their targets
 	$(PY) tests/bench/rpc.py $(BINARY) $(ARGS)
 
-bench-setup: $(CAN_TEST) ## [ARGS="--only HEAD"]: from a clone and an empty home to the tutorial's first message, beside 0.3.0 (needs the package index)
+bench-setup: $(CAN_TEST) ## [ARGS="--only HEAD"]: from a clone and an empty home to the terminal app's first message, beside 0.3.0 (needs the package index)
 	@build/need.sh node npm
 	PYTHONPATH=sidecar:tests $(PY) -m bench.first_message $(ARGS)
 
