@@ -15,11 +15,11 @@ async function until(what, isTrue) {
 }
 
 /** One run of the development server. Its sidecars end with it. */
-async function withServer(use) {
+async function withServer(work) {
   const server = await createServer({ logLevel: "warn", server: { host: "127.0.0.1", port: 0 } });
   try {
     await server.listen();
-    await use(server.config.plugins.find(({ name }) => name === "kukuri").api);
+    await work(server.config.plugins.find(({ name }) => name === "kukuri").api);
   } finally {
     await server.close();
   }
