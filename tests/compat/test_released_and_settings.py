@@ -1,9 +1,13 @@
-"""Released sidecars ignore our frame of settings, and we name what their offers show of theirs."""
+"""Sidecars up to 0.2.0 ignore our frame of settings, and we name what their offers show of theirs.
+
+Later ones read our version from that frame.
+"""
 
 import pytest
 
 from e2e.hosts import are_neighbors, meet, new_topic, peer_info
 from e2e.mistakes import ROOM, diagnosis, first, join
+from kukuri_sidecar import __version__
 from peers import released
 from peers.sidecar import node
 
@@ -31,6 +35,21 @@ async def test_a_neighbour_of_0_2_0():
         assert [one["code"] for one in told["findings"]] == ["version_differs"]
         assert told["neighbors"][0]["version"] == "0.2.0 or older"
         await is_unharmed(new, old, same)
+
+
+@pytest.mark.parametrize(
+    "commit", released.ALL[released.ALL.index(released.FIFTH) :], ids=lambda commit: commit[:7]
+)
+async def test_a_release_and_we_name_each_others_version(commit):
+    async with node() as new, released.node(commit=commit) as old:
+        await meet(topic := new_topic(), new, old, **ROOM)
+        theirs = old.info["version"]
+        for host, own, other in ((old, theirs, __version__), (new, __version__, theirs)):
+            told = await diagnosis(host, topic)
+            assert [one["version"] for one in told["neighbors"]] == [other]
+            (finding,) = told["findings"]
+            assert finding["code"] == "version_differs"
+            assert f"runs version {other} of the sidecar, and this device runs {own}." in finding["message"]
 
 
 @pytest.mark.slow
