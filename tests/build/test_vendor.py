@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -12,6 +13,7 @@ import new_files
 import pytest
 
 from install.projects import small_program
+from kukuri_sidecar import __version__
 from peers.sidecar import ROOT
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="uses the tools and programs of Linux")
@@ -151,6 +153,29 @@ def test_an_upgrade_deletes_only_the_archives_that_we_put_there(tmp_path: Path) 
     older = client.rename(client.with_name("kukuri-sidecar-0.7.0-h00000000.tgz"))
     assert f"{older.name} is not used" in vendor(folder, build="second")
     assert [path.exists() for path in (program, older, *copies)] == [False, True, True, True]
+
+
+@pytest.mark.repeated
+@pytest.mark.parametrize("version", ["0.9.0", "0.1.0", "10.100.10"])
+@pytest.mark.parametrize("template", ["node", "python"])
+def test_the_clones_version_replaces_any_other_and_both_are_named(
+    tmp_path: Path, template: str, version: str
+) -> None:
+    folder, build = tmp_path / "app", "g59f90ed6.h0a1b2c3d"
+    if template == "node":
+        manifest = npm_project(folder) / "package.json"
+        manifest.write_bytes(manifest.read_bytes().replace(b"0.8.0", f"{version}-{build}".encode()))
+        linux = f"kukuri-sidecar-linux-x64-{version}-{build}.tgz"
+    else:
+        linux = Path(WHEEL).name.replace("0.8.0", f"{version}+{build}")
+        lines = f"./vendor/{linux}\n./vendor/kukuri_sidecar-{version}+{build}-py3-none-any.whl\n"
+        manifest = write(folder, {"requirements.txt": lines.encode()}) / "requirements.txt"
+    said = vendor(write(folder, {f"vendor/{linux}": b"theirs"}))
+    assert f"The client was {version} of commit 59f90ed6, and is now {__version__} of " in said
+    assert f"linux-gnu is stale: it is {version} of commit 59f90ed6." in said
+    assert "The client was" not in vendor(folder, "linux")
+    named = re.findall(r"vendor/kukuri\S*?-(\d[\d.]*)[-+]", manifest.read_text("utf-8"))
+    assert named == 3 * [__version__]
 
 
 def test_edits_of_the_plugin_are_never_overwritten(tmp_path: Path) -> None:
