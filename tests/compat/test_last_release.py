@@ -9,13 +9,15 @@ from functools import partial
 import pytest
 
 from e2e.groups import bring, create, enter, invite, put, reads, roles, say, shows, synced
-from e2e.hosts import peer_info, topic_info, until
-from e2e.kept_files import add, fetch, listed, naming, share, share_private, trashes
+from e2e.hosts import peer_info, refused, topic_info, until
+from e2e.kept_files import add, fetch, kept, listed, naming, share, share_private, trashes
 from e2e.private_messages import has_private, person, stores, whisper
 from kits.folder_kit import read_folder, write_folder
 from kits.sealing_kit import KEY
+from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
 from peers import released
-from peers.sidecar import named, node, sidecar
+from peers.serve import serving
+from peers.sidecar import LOOPBACK, command, named, node, sidecar
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
 old_node = partial(released.node, commit=released.SIXTH)
@@ -144,6 +146,121 @@ async def test_all_that_it_has_stored_opens(tmp_path, commit, source):
                     await until(partial(is_in_its_group, laptop), "the account's group")
                     await shows(laptop, store, theme=b"dark")
                     await has_private(laptop, topic, b"to Ben", b"from Ben", b"upgraded")
+
+
+async def moderation(host, topic):
+    """Return what an admin sees of a group's people, rulings, requests and invitations."""
+    told = await host.call("group.members", topic_id=topic)
+    links = (await host.call("group.invitations", topic_id=topic))["invitations"]
+    return {
+        "people": {one["devices"][0]: (one["role"], one["read_only"]) for one in told["people"]},
+        "admins_only": told["admins_only"],
+        "hidden": told["hidden"],
+        "requests": [
+            (one["endpoint_id"], one["greeting"], one["invitation_id"]) for one in told["join_requests"]
+        ],
+        "links": {one["invitation_id"]: one["state"] for one in links if one["approval"]},
+    }
+
+
+async def tells(host, topic, **wanted):
+    async def is_so():
+        return wanted.items() <= (await host.call("group.members", topic_id=topic)).items()
+
+    await until(is_so, f"a group with {wanted}")
+
+
+@pytest.mark.last_release
+@pytest.mark.parametrize("source", ["profile", "sealed profile"])
+async def test_its_moderated_group_opens_with_the_open_requests(tmp_path, source):
+    def start(name):
+        return released.node(commit=released.LAST, data_dir=named(tmp_path / name))
+
+    ada = {"data_dir": named(tmp_path / "ada")} | (
+        {"storage_key_hex": KEY.hex()} if "sealed" in source else {}
+    )
+    ids = {}
+    async with released.node(commit=released.LAST, **ada) as old:
+        topic = await create(old)
+        await say(old, topic, POST)
+        async with start("ben") as ben, start("spammer") as spammer:
+            for host, text in ((ben, NOTE), (spammer, b"spam")):
+                await bring(old, topic, host)
+                await say(host, topic, text)
+            await reads(old, topic, POST, NOTE, b"spam")
+        await old.call("group.set_read_only", topic_id=topic, endpoint_id=ben.endpoint_id, read_only=True)
+        await old.call("group.remove", topic_id=topic, endpoint_id=spammer.endpoint_id, hide_messages=True)
+        await old.call("group.set_admins_only", topic_id=topic, admins_only=True)
+        link = await old.call("topic.invite", topic_id=topic, approval=True)
+        for name in ("cy", "dee", "eve"):
+            async with start(name) as applicant:
+                await applicant.call("topic.join", invitation=link["invitation"], greeting=f"I am {name}")
+                await tells(applicant, topic, request="held")
+            ids[name] = applicant.endpoint_id
+        await old.call("group.decline", topic_id=topic, endpoint_id=ids["eve"])
+        before = await moderation(old, topic)
+
+    # Everybody else is away, so all comes from the profile.
+    async with node(**ada) as ours:
+        assert (await moderation(ours, topic)) == before
+        assert before["people"] == {old.endpoint_id: ("owner", False), ben.endpoint_id: ("member", True)}
+        assert (before["admins_only"], len(before["hidden"])) == (True, 1)
+        assert before["requests"] == [
+            (ids[one], f"I am {one}", link["invitation_id"]) for one in ("cy", "dee")
+        ]
+        assert await found(ours, topic) == [NOTE, POST]
+        await ours.call("group.approve", topic_id=topic, endpoint_id=ids["cy"])
+
+        # The applicants upgrade too, and still wait without opening the link again.
+        for name, standing in (("cy", "active"), ("eve", "declined"), ("dee", "waiting")):
+            async with node(data_dir=named(tmp_path / name)) as applicant:
+                await applicant.call("topic.join", topic_id=topic, bootstrap=[ours.address])
+                await tells(applicant, topic, standing=standing)
+                if name == "dee":
+                    assert (await moderation(ours, topic))["requests"] == before["requests"][1:]
+                    await ours.call("group.approve", topic_id=topic, endpoint_id=ids[name])
+                if name != "eve":
+                    await tells(applicant, topic, standing="active", admins_only=True)
+                    await reads(applicant, topic, POST, NOTE)
+                    await refused(
+                        applicant, "not_permitted", "topic.publish", topic_id=topic, payload_b64="aGk="
+                    )
+        await ours.call("group.unhide", topic_id=topic, endpoint_id=spammer.endpoint_id)
+        await reads(ours, topic, POST, NOTE, b"spam")
+
+
+@pytest.mark.last_release
+async def test_its_keeper_serves_all_of_an_enrolled_group_after_the_upgrade(tmp_path):
+    folder, ben_dir, config = tmp_path / "keeper", named(tmp_path / "ben"), tmp_path / "config.json"
+    config.write_text(json.dumps(LOOPBACK))
+    options = ["--data-dir", named(folder), "--config", named(config), "--enrol", "--files", "10M"]
+    async with (
+        serving("keeper", *options, command=released.command(commit=released.LAST)) as old,
+        released.node(commit=released.LAST, config={"keepers": [old.line["ticket"]]}) as ada,
+    ):
+        topic = await create(ada)
+        await ada.wait("topic.neighbor_up", topic_id=topic, endpoint_id=old.line["endpoint_id"])
+        async with released.node(commit=released.LAST, data_dir=ben_dir) as ben:
+            await bring(ada, topic, ben)
+        await put(ada, topic, rose=b"red")
+        await say(ada, topic, POST)
+        photo = await share(ada, topic, b"a photo")
+        assert await kept(ada, topic, photo) == "kept"
+        await synced(ada, topic)
+        history = await found(ada, topic)
+    (before,) = EnrolledTable(folder).read("kept")
+
+    # Ada has gone for good, and Ben has missed all that she has written.
+    async with node(data_dir=ben_dir) as ben, serving("keeper", *options, command=command()) as ours:
+        assert ours.line["endpoint_id"] == old.line["endpoint_id"]
+        await ben.call("topic.join", topic_id=topic, bootstrap=[ours.line["ticket"]])
+        await reads(ben, topic, POST, history[0])
+        assert await found(ben, topic) == history
+        await shows(ben, topic, rose=b"red")
+        assert await fetch(ben, topic, photo) == b"a photo"
+        assert await kept(ben, topic, await share(ben, topic, b"another")) == "kept"
+    (after,) = EnrolledTable(folder).read("kept")
+    assert (after.group_id.hex(), after.quota_bytes) == (topic, before.quota_bytes)
 
 
 @pytest.mark.parametrize("owner", ["ours", "0.4.0"])
