@@ -157,7 +157,7 @@ test-slow: released $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .ca
 	$(PY) -m pytest -m "slow and not interop" $(addprefix --ignore=tests/,$(OTHER_BUILDS)) $(PART:%=--part=%) $(or $(ARGS),-q -n 4 --dist worksteal)
 
 test-last-release: $(CAN_TEST) ## open what the last release has stored, and talk to its sidecar (needs the git history)
-	$(PY) -m pytest -q -m last_release -n 2 tests/compat/test_last_release.py tests/compat/test_released_and_rulings.py
+	$(PY) -m pytest -q -m last_release -n 2 $$(grep -rl --include='test_*.py' mark.last_release tests | sort)
 
 quick: $(CAN_TEST) ##* most tests in a few minutes: those that need no frozen program, network or long simulation
 	$(PY) -m pytest -q -n 4 --dist worksteal -m "not (interop or slow or long or alone or e2e or node)" \
