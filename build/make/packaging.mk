@@ -48,8 +48,8 @@ npm-folder: $(or $(GIVEN),$(BINARY)) ## client and program in dist/npm; npm runs
 publish: PLATFORMS := linux-64 linux-aarch64 win-64
 publish: export PUBLISH_FROM := $(value FROM)
 publish: $(CAN_TEST) ## [FROM=folder] [PLATFORMS=linux-64]: upload the packages to npm and PyPI, with FROM those of the workflow (maintainer; docs/releasing.md)
-# An empty FROM is refused: it must not lead to a release without macOS.
-ifeq ($(origin FROM),undefined)
+# An empty FROM is refused: it must not lead to a release without macOS. `unexport` defines it, so ask where it comes from.
+ifeq ($(filter command environment,$(origin FROM)),)
 	@$(MAKE) --silent $(PLATFORMS:%=dist/%/start)
 	build/publish.sh $(PLATFORMS:%=dist/%/kukuri-sidecar)
 else
