@@ -6,6 +6,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import new_files
@@ -149,3 +150,10 @@ def test_the_window_has_the_permissions_that_the_page_is_tested_with() -> None:
         "identifier": "opener:allow-open-url",
         "allow": [{"url": "http://*"}, {"url": "https://*"}],
     }
+
+
+def test_the_lock_file_of_a_window_pins_all_its_crates() -> None:
+    project = new_files.project_files(new_files.TEMPLATES["tauri"], "app", "")
+    manifest, lock = (tomllib.loads(project[f"src-tauri/Cargo.{end}"].decode()) for end in ("toml", "lock"))
+    needed = {*manifest["dependencies"], *manifest["build-dependencies"]}
+    assert needed - {one["name"] for one in lock["package"]} == set()
