@@ -109,12 +109,12 @@ def make_project(folder: Path, template: Template, frozen: Path) -> None:
         print("installing ...", flush=True)
         install(folder)
     print(f"\n{packages.needs(target, program, REPEAT)}")
-    start = template.start
     if subprocess.run(["sh", ROOT / "build/need.sh", *template.window_tools]).returncode:
         print("Only the window and the installers need that. Until then, use the page in a browser.")
-        start = TEMPLATES["react"].start
     print("\nYour project is ready, and its README says how to go on. Start it with:\n")
-    print(f"  cd {shlex.quote(folder.as_posix())} && {start}\n")
+    print(f"  cd {shlex.quote(folder.as_posix())} && {template.start}\n")
+    if template.window_tools:
+        print("That serves the page to your browser. To start it in a window instead: npm run tauri dev\n")
 
 
 def main(argument: str) -> None:

@@ -28,9 +28,7 @@ class Template:
 
 TEMPLATES = {
     "react": Template(("react",), ("node", "npm", "vite"), "npm run dev", ":#?"),
-    "tauri": Template(
-        ("react", "tauri"), ("node", "npm", "vite"), "npm run tauri dev", ":#?", ("cargo", "webkit")
-    ),
+    "tauri": Template(("react", "tauri"), ("node", "npm", "vite"), "npm run dev", ":#?", ("cargo", "webkit")),
     "node": Template(("node",), ("node", "npm"), "node list.mjs milk", ":"),
     "python": Template(("python",), (), f"{VENV_PYTHON} list.py milk", ":"),
 }

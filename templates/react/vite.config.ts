@@ -26,7 +26,12 @@ export default defineConfig(({ mode }) => {
   return {
     plugins: [
       react(),
-      kukuri({ app: "__APP__", permissions, network, ephemeral: mode === "test" }),
+      kukuri({
+        app: "__APP__",
+        permissions,
+        network,
+        ephemeral: mode === "test",
+      }),
     ],
     // In a Tauri app, cargo writes thousands of files there.
     server: { watch: { ignored: ["**/src-tauri/**"] } },

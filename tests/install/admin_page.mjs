@@ -80,7 +80,7 @@ await withApp({ name, onlyKeys, viewport: onlyKeys ? WIDE : NARROW }, async ({ o
   await ada.sees("Remove Cem, and hide all their messages?");
   await ada.check("remove");
   await ada.answer("Remove and hide");
-  await cem.sees("You are not in this group (removed)");
+  await cem.sees("You are not in this group. You were removed");
   await cem.check("removed");
   await ada.button("Unhide").waitFor();
   await ada.press("Withdraw", ada.row("Public link"));

@@ -102,7 +102,7 @@ try {
   await answer(ada, "Remove");
   await ada.getByRole("alert").getByText("It has your key of Choir,").waitFor();
   await click(laptop, "Garden");
-  await sees(laptop, "You are not in this group (removed)");
+  await sees(laptop, "You are not in this group. You were removed");
   await Promise.all([laptop.close(), ben.close()]);
 
   // A move does not finish while the old device has something newer.

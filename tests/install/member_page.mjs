@@ -116,7 +116,7 @@ await withApp({ name: "member" }, async ({ open, nodeOf }) => {
 
   // Removed, he still has his messages on his side, and no buttons.
   await room.remove(person);
-  await ben.sees("You are not in this group (removed)");
+  await ben.sees("You are not in this group. You were removed");
   await ben.page.locator(".message.mine", { hasText: /^You.*Hello.*👍 1/ }).waitFor();
   assert.equal(await ben.page.locator(".message.mine").count(), 2);
   assert.equal(await ben.page.getByRole("log").getByRole("button").count(), 0);

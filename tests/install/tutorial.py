@@ -18,7 +18,6 @@ from peers.sidecar import ROOT
 TUTORIAL = ROOT / "docs/tutorial.md"
 CREATE = re.compile(r"Create `([^`]+)`:$")
 CHANGE = re.compile(r"In `([^`]+)`, (add this above|replace) the line that begins with `([^`]+)`:$")
-INSERT = re.compile(r"In `([^`]+)`, add this option right after `([^`]+)`:$")
 # The only departure from the page: a test listens on loopback, and on a port that is free.
 PUBLIC_BIND, OWN_BIND = "--bind 0.0.0.0:4433", "--bind 127.0.0.1:0"
 
@@ -70,11 +69,6 @@ class Reader:
             path = self.shell.folder / created[1]
             path.parent.mkdir(exist_ok=True)
             path.write_text(code, "utf-8")
-            return
-        if inserted := INSERT.search(prose):
-            name, mark = inserted.groups()
-            before, after = (self.shell.folder / name).read_text("utf-8").split(mark)
-            self.shell.write({name: before + mark + code + after})
             return
         change = CHANGE.search(prose)
         assert change, f"the page does not say where this goes:\n{code}"

@@ -46,7 +46,7 @@ export function App({ node }: { node: Connection }) {
     return (
       <main className="page">
         {userMessage(error)}
-        <details>{error.message}</details>
+        <details open={import.meta.env.DEV}>{error.message}</details>
       </main>
     );
   }

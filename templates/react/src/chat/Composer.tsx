@@ -10,6 +10,13 @@ const REQUEST_STATES = {
   held: "Your request has arrived.",
   busy: "Many people are asking, so stay online.",
 };
+const WHY_OUTSIDE = {
+  removed: "You were removed, and need a new invitation.",
+  used: "The invitation had already been used. Ask for a new one.",
+  expired: "The invitation has expired. Ask for a new one.",
+  withdrawn: "The invitation was withdrawn. Ask for a new one.",
+  full: "It is full.",
+};
 
 /** Why this device cannot write, or null. */
 function obstacleOf(room: Omit<RoomInfo, "mine">) {
@@ -21,8 +28,7 @@ function obstacleOf(room: Omit<RoomInfo, "mine">) {
   if (standing === "waiting") return "Waiting for a member to let you in…";
   if (standing === "declined") return "An admin has declined your request.";
   if (standing === "in_doubt") return "An admin has to confirm this device.";
-  if (standing !== "active")
-    return `You are not in this group (${standing}). Ask for a new invitation.`;
+  if (standing !== "active") return `You are not in this group. ${WHY_OUTSIDE[standing]}`;
   if (ruling === "read_only") return "An admin has made you read-only.";
   if (ruling === "admins_only") return "Only admins can post in this group.";
   return null;
