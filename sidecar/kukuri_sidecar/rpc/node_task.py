@@ -41,10 +41,10 @@ def load() -> None:
     import kukuri_sidecar.wire.hashes
     import kukuri_sidecar.wire.ticket  # noqa: F401
     from kukuri_sidecar.rpc.methods import load as load_methods
-    from kukuri_sidecar.rpc.schema.document import own_schema_hash
+    from kukuri_sidecar.rpc.schema.document import openrpc_json
 
     load_methods()
-    own_schema_hash()
+    openrpc_json()  # An update may replace its file later.
 
 
 class NodeTask:

@@ -116,16 +116,6 @@ def standard(document: Json) -> Json:
 @cache
 def openrpc_json() -> bytes:
     """Return the OpenRPC document as compact JSON. This is the result of `rpc.discover`."""
-    return _compact_document()
-
-
-@cache
-def own_schema_hash() -> str:
-    """Return the hash of that document without keeping it, as it is large and few hosts ask for it."""
-    return schema_hash(_compact_document())
-
-
-def _compact_document() -> bytes:
     prepared = read_if_present(PACKED) or read_if_present(IN_CLONE)
     return msgspec.json.encode(openrpc()) if prepared is None else msgspec.json.format(prepared, indent=-1)
 
