@@ -11,8 +11,8 @@ const ADVICE = `With a clone of the repository beside your project, run this in 
   make -C ../kukuri-sidecar vendor DIR="$PWD"
   npm install
 In any other project, run:
-  make -C ../kukuri-sidecar packages
-  npm install ../kukuri-sidecar/dist/packages/kukuri-sidecar-*.tgz
+  make -C ../kukuri-sidecar npm-packages
+  npm install ../kukuri-sidecar/dist/npm-packages/kukuri-sidecar-*.tgz
 To ship a bundle, copy node_modules/${PLATFORM_PACKAGE}/program to sidecar/ beside it.
 In Electron, add that folder to asarUnpack, or with Forge to extraResource. Or set KUKURI_SIDECAR_BIN to the program.`;
 

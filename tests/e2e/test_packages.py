@@ -193,7 +193,7 @@ def test_without_its_program_each_says_what_to_do(bare: dict[str, str], tmp_path
     client = ROOT / "packages" / "node" / "command.mjs"
     node = subprocess.check_output(["node", "-p", "process.execPath"], text=True).strip()
     for program, advice in (
-        ([node, client], "npm install ../kukuri-sidecar/dist/packages/"),
+        ([node, client], "npm install ../kukuri-sidecar/dist/npm-packages/"),
         ([sys.executable, "-c", FIND], "dist/packages/*.whl"),
         ([sys.executable, "-c", "from kukuri_client.find import main; main()"], "dist/packages/*.whl"),
     ):
