@@ -28,7 +28,8 @@ function obstacleOf(room: Omit<RoomInfo, "mine">) {
   if (standing === "waiting") return "Waiting for a member to let you in…";
   if (standing === "declined") return "An admin has declined your request.";
   if (standing === "in_doubt") return "An admin has to confirm this device.";
-  if (standing !== "active") return `You are not in this group. ${WHY_OUTSIDE[standing]}`;
+  if (standing && standing !== "active")
+    return `You are not in this group. ${WHY_OUTSIDE[standing]}`;
   if (ruling === "read_only") return "An admin has made you read-only.";
   if (ruling === "admins_only") return "Only admins can post in this group.";
   return null;
