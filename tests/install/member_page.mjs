@@ -16,6 +16,7 @@ await withApp({ name: "member" }, async ({ open, nodeOf }) => {
   const [ada, ben, adaNode, cemNode] = await Promise.all([open("ada"), open("ben"), nodeOf("ada"), nodeOf("cem")]);
   await ada.type("Name of a new group", "Allotment society");
   await ada.type("Your name", "Ada");
+  await getsFocus(ada.field("Message")); // It appears once the name is saved, and would take the focus from a tab.
   for (const text of ["No messages yet", "Nobody else is online"]) await ada.sees(text);
   const [room] = await adaNode.remembered();
 
