@@ -188,6 +188,8 @@ async def test_remembered_topics_and_known_peers_come_back_by_themselves(tmp_pat
                 await host.wait("topic.neighbor_up", topic_id=topic_id)
             assert (await topic_info(host, TOPIC))["remember"]
             assert not (await topic_info(host, OTHER_TOPIC))["remember"]
+            # Once stdin is closed, saving to a slow disk leaves no time for the goodbye.
+            await host.call("shutdown", deadline_ms=5_000)
             assert await close_stdin(host) == 0
         await other.wait("topic.neighbor_down", topic_id=TOPIC, reason="left")
         async with sidecar() as host:
