@@ -32,13 +32,19 @@ def watched(pid: int, work: Callable[[], object]) -> list[Sample]:
 
 def peaks(samples: Sequence[Sample]) -> tuple[float, float]:
     """Return the peak outside the hashing and within it. Argon2 maps and unmaps its memory in one piece."""
-    steps = {at: samples[at].mapped_mb - samples[at - 1].mapped_mb for at in range(1, len(samples))}
-    end = next((at for at, step in steps.items() if step <= -STEP_MB), 0)
-    begin = max((at for at, step in steps.items() if step >= STEP_MB and at < end), default=0)
-    if not begin:
+    begin, found = 0, []
+    for at in range(1, len(samples)):
+        step = samples[at].mapped_mb - samples[at - 1].mapped_mb
+        if step >= STEP_MB:
+            begin = at
+        elif step <= -STEP_MB and begin:
+            outside, within = [*samples[:begin], *samples[at + 1 :]], samples[begin : at + 1]
+            found.append((max(one.peak_mb for one in outside), max(one.peak_mb for one in within)))
+            begin = 0
+    if not found:
         raise RuntimeError("the benchmark expected to see Argon2's memory come and go")
-    outside, within = [*samples[:begin], *samples[end + 1 :]], samples[begin : end + 1]
-    return max(one.peak_mb for one in outside), max(one.peak_mb for one in within)
+    # As much may be mapped at another time without being used, and Argon2 uses all of its own.
+    return max(found, key=lambda pair: pair[1])
 
 
 def _sample(pid: int) -> Sample:
