@@ -3,4 +3,4 @@
 It talks to the application in JSON-RPC over stdio, and to peers in iroh-gossip over QUIC.
 """
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
