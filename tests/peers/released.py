@@ -37,9 +37,9 @@ EIGHTH = "10967c14841adbdec55c7babf7c8f14fc3a15118"  # 0.6.0, the first with acc
 NINTH = "5b8d8e53fae0cc54d184b0bdd1b920bffbc174d6"  # 0.7.0, the first with sealed profiles and enrolment
 TENTH = "2d314f8bdbe07490528f2370af30d1bbfc948ce7"  # 0.8.0, the first with expiry
 ELEVENTH = "59f90ed608e72a9c49be645933adad24fb550ed3"  # 0.9.0, the first with moderation
+LAST, LAST_VERSION = "c2a683c3971402109db401e6a7c54f190d56f204", "0.10.0"
 COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH)
-ALL = (*COMMITS, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH)
-LAST, LAST_VERSION = ELEVENTH, "0.9.0"
+ALL = (*COMMITS, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH, LAST)
 WITH_GROUPS = (FOURTH, FIFTH)
 WITHOUT_GROUPS = (FIRST, SECOND, THIRD)  # and without shared state
 WITHOUT_ROOMS = (FIRST, SECOND)
@@ -47,14 +47,14 @@ CACHE = ROOT / ".cache" / "released"
 FOLDER = CACHE / FIRST[:7]
 
 
-def folder_of(commit: str) -> Path:
+def folder_of(commit: str = LAST) -> Path:
     """Return the files of a release, among them its clients in ``packages``."""
     command(commit=commit)
     return CACHE / commit[:7]
 
 
 @cache
-def command(frozen: bool = False, commit: str = FIRST) -> tuple[str, ...]:
+def command(frozen: bool = False, commit: str = LAST) -> tuple[str, ...]:
     """Return the command that starts a release, which is set up on first use."""
     if os.environ.get("KUKURI_TEST_NO_RELEASES"):
         raise RuntimeError("a release needs git history, which make test does without: mark this test long")
@@ -113,7 +113,7 @@ def other_versions(folder: Path) -> dict[str, Path]:
 
 @asynccontextmanager
 async def node(
-    *, commit: str = FIRST, frozen: bool = False, prefix: Sequence[str] = (), **options: Any
+    *, commit: str = LAST, frozen: bool = False, prefix: Sequence[str] = (), **options: Any
 ) -> AsyncIterator[Sidecar]:
     """Start a release as ``peers.sidecar.node`` starts ours."""
     line = await anyio.to_thread.run_sync(command, frozen, commit)
