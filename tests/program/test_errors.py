@@ -28,6 +28,7 @@ CONTRACT = {
     "profile_in_use": 1007,
     "identity_corrupt": 1008,
     "profile_locked": 1016,
+    "profile_too_new": 1017,
     "storage_error": 1009,
     "unknown_subscription": 1010,
     "outcome_unknown": 1011,

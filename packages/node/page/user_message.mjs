@@ -27,6 +27,7 @@ const BY_KIND = {
   offline: "You are offline.",
   profile_in_use: "The app is already running.",
   profile_locked: "Your data is locked, and the app does not have the right key.",
+  profile_too_new: "A newer version of the app has saved your data. Please update the app.",
   rate_limited: "That was too fast. Wait a moment, and try again.",
   removed: "You are no longer in this group.",
   request_timeout: SLOW,

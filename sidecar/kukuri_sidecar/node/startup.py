@@ -56,7 +56,7 @@ class NodeOptions:
 def open_profile(options: NodeOptions) -> Profile | None:
     """Open the profile folder that ``options`` selects, if any.
 
-    Performs blocking I/O. Raises ProfileInUse, ProfileLocked or StorageError.
+    Performs blocking I/O. Raises ProfileInUse, ProfileLocked, ProfileTooNew or StorageError.
     """
     if options.data_dir:
         with naming(options.data_dir, is_default=False):
@@ -95,6 +95,8 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     if not options.is_server:  # A server is meant to be found, and usually bound to its public address.
         warnings += exposure_warnings(settings.effective)
     warnings += interface_warnings(config)
+    if profile:
+        profile.note_format()
     if profile and options.storage_key:
         from kukuri_sidecar.node.storage.sealing_pass import seal_profile  # It loads SQLite.
 

@@ -54,6 +54,7 @@ TITLES = {  # maps each check id to its title, in display order
 START_ERRORS = {
     "profile_in_use": ("profile", "profile_in_use"),
     "profile_locked": ("profile", "profile_locked"),
+    "profile_too_new": ("profile", "profile_too_new"),
     "identity_corrupt": ("profile", "identity_corrupt"),
     "storage_error": ("profile", "disk_unwritable"),
 }

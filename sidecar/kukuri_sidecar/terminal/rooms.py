@@ -13,6 +13,7 @@ from pathlib import Path
 from kukuri_sidecar.errors import ProfileInUse, ProfileLocked, SidecarError, StorageError
 from kukuri_sidecar.node.servers.enrolled_register import Register
 from kukuri_sidecar.node.servers.kept_rooms import delete, is_stored, measure
+from kukuri_sidecar.node.storage.format import require_known_format
 from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE
 from kukuri_sidecar.node.storage.sealing import fitting_key
 from kukuri_sidecar.terminal.decoding import UnusableInput
@@ -33,6 +34,7 @@ def run(arguments: argparse.Namespace) -> int:
     given = GivenTopics(arguments.invitations, ()).topics
     lines = {one.topic_id: int(one.label.rpartition(" ")[2]) for one in given}
     try:
+        require_known_format(folder)
         if arguments.ban is not None:
             return _run_ban(folder, arguments, lines)
         rooms, is_whole = measure(folder)

@@ -221,7 +221,13 @@ def test_the_causes_in_order_and_nothing_else(evidence: Found, wanted: list[str]
 def test_every_advice_is_given_by_some_case() -> None:
     """Each advice comes from a case above, or from the command line when the node could not start."""
     given = {advice for _, wanted in CASES for advice in wanted}
-    assert given | {"port_taken", "profile_in_use", "profile_locked", "identity_corrupt"} == set(ADVICE)
+    assert given | {
+        "port_taken",
+        "profile_in_use",
+        "profile_locked",
+        "profile_too_new",
+        "identity_corrupt",
+    } == set(ADVICE)
 
 
 def test_the_contract_names_the_same_checks() -> None:

@@ -38,6 +38,7 @@ const ADVICE: Record<string, string> = {
   disk_unwritable: "ディスクに書き込めないので、何も覚えておけません。空き容量を確かめてください。",
   profile_in_use: "別のプログラムが同じデータを使っています。",
   profile_locked: "プロフィールは暗号化されていますが、その鍵がないか、違っています。",
+  profile_too_new: "新しいバージョンで保存されたデータです。アプリを更新してください。",
   identity_corrupt: "鍵のファイルが壊れています。バックアップから戻してください。",
 };
 

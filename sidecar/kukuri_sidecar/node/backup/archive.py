@@ -16,9 +16,10 @@ from kukuri_sidecar.errors import BackupDamaged, BackupTooNew
 from kukuri_sidecar.node.backup.amounts import Amount
 from kukuri_sidecar.node.backup.contents import is_allowed
 from kukuri_sidecar.node.backup.encryption import DAMAGED, PIECE_BYTES, TOO_NEW
+from kukuri_sidecar.node.storage.format import FORMAT
 from kukuri_sidecar.node.storage.profile import FILE_MODE
 
-MANIFEST, CHECKSUM, VERSION = "kukuri-backup.json", "kukuri-backup.blake3", 1
+MANIFEST, CHECKSUM = "kukuri-backup.json", "kukuri-backup.blake3"
 SMALL_BYTES = 16 << 10  # The most that a name or the manifest may take.
 MAX_TOPICS = 1_024  # The manifest names only so many, as no version reads a larger one.
 _END = bytes(2 * tarfile.BLOCKSIZE)
@@ -61,9 +62,9 @@ def packed(members: Iterable[Member], summary: Summary | None = None) -> Iterato
     """Yield the chunks of an archive."""
     if summary:
         summary = msgspec.structs.replace(summary, topics=dict(islice(summary.topics.items(), MAX_TOPICS)))
-    hasher, manifest = blake3(), msgspec.json.encode(_Manifest(VERSION, summary))
+    hasher, manifest = blake3(), msgspec.json.encode(_Manifest(FORMAT, summary))
     if summary and len(manifest) > SMALL_BYTES:  # The next backup then counts them in the archive.
-        manifest = msgspec.json.encode(_Manifest(VERSION, msgspec.structs.replace(summary, amounts=None)))
+        manifest = msgspec.json.encode(_Manifest(FORMAT, msgspec.structs.replace(summary, amounts=None)))
     for member in chain([Member(MANIFEST, len(manifest), [manifest])], members):
         for chunk in _blocks(member):
             hasher.update(chunk)
@@ -81,7 +82,7 @@ def unpacked(chunks: Iterator[bytes]) -> tuple[Summary | None, Iterator[Member]]
             "this file is not a backup of kukuri-sidecar; if it is compressed, unpack it first"
         )
     try:
-        if msgspec.json.decode(manifest := _whole(source.member()), type=_Version).version > VERSION:
+        if msgspec.json.decode(manifest := _whole(source.member()), type=_Version).version > FORMAT:
             raise BackupTooNew(TOO_NEW)
         return msgspec.json.decode(manifest, type=_Manifest).profile, _members(source, chunks)
     except (ValueError, msgspec.DecodeError, RecursionError):

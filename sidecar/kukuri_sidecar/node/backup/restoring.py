@@ -18,6 +18,7 @@ from kukuri_sidecar.node.backup.new_device import settle_device
 from kukuri_sidecar.node.backup.summary import judge_index_again
 from kukuri_sidecar.node.blobs.files import require_space, typed_errors
 from kukuri_sidecar.node.profile_mark import MARK_FILE
+from kukuri_sidecar.node.storage.format import FORMAT_FILE
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.storage.profile import (
@@ -46,7 +47,16 @@ SKIPPED = Note(
 )
 UNSEALED = Note("file_unsealed", "{}")
 _REFUSED_NAME = (errno.EINVAL, errno.EILSEQ, errno.ENAMETOOLONG)
-_IGNORED = {LOCK_FILE, MARK_FILE, RESTORING, ".DS_Store", "desktop.ini", "Thumbs.db", "lost+found"}
+_IGNORED = {
+    FORMAT_FILE,
+    LOCK_FILE,
+    MARK_FILE,
+    RESTORING,
+    ".DS_Store",
+    "desktop.ini",
+    "Thumbs.db",
+    "lost+found",
+}
 
 
 def restore(
@@ -94,6 +104,7 @@ def restore(
             warnings += [UNSEALED.of(shown=[one]) for one in seal_profile(profile, storage_key)]
         staging.rmdir()
         undo.pop_all()
+        profile.note_format()
         profile.close()
     return warnings + (notices if (folder / IDENTITY_FILE).exists() else [NO_IDENTITY])
 

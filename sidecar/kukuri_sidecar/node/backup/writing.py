@@ -36,6 +36,7 @@ from kukuri_sidecar.node.backup.scratch import remove_abandoned, temporary
 from kukuri_sidecar.node.backup.summary import summary_of
 from kukuri_sidecar.node.blobs.files import refuse_existing, typed_errors
 from kukuri_sidecar.node.groups.log_file import without_later_sweeps
+from kukuri_sidecar.node.storage.format import require_known_format
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.storage.profile import write_private
@@ -155,6 +156,7 @@ def _check_profile(folder: Path) -> None:
     except OSError as exc:
         text = f"cannot read the profile's folder: {exc.strerror}. Back it up as the user who owns it"
         raise StorageError(text, operation="backup") from exc
+    require_known_format(folder)  # A backup would leave out the files that this version does not know.
     if not is_profile:
         raise StorageError("there is no profile in this folder", operation="backup")
 

@@ -83,6 +83,7 @@ ADVICE = {
     "check its permissions.",
     "profile_in_use": "Another process uses this profile. End it, or choose another folder.",
     "profile_locked": "The profile is sealed. Give its key with --storage-key-file or --ask-storage-key.",
+    "profile_too_new": "A newer version has written this profile. Update the program.",
     "identity_corrupt": "The identity file is damaged or readable by others. It is never replaced: restore "
     "it from a copy, or move it away to get a new identity.",
 }

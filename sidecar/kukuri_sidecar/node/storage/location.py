@@ -18,7 +18,7 @@ from kukuri_sidecar.wire.hashes import content_hash
 OWNER_PREFIX = "owner-"
 # Matches the file names expected in a profile folder: our own files, their backups, and OS metadata files.
 _EXPECTED_FILE = (
-    r"lock|\.restoring|blobs|sealed-files|room-files\.sqlite.*|owner-.*|.*\.sidecar-tmp|(history|state)-[0-9a-f]{64}(\.[a-z]+)?\.sqlite.*"
+    r"lock|format|\.restoring|blobs|sealed-files|room-files\.sqlite.*|owner-.*|.*\.sidecar-tmp|(history|state)-[0-9a-f]{64}(\.[a-z]+)?\.sqlite.*"
     r"|(identity|config|topics|peers|opinions|bans|records|dht)\.json.*|storage-key\.check|host-key\.id"
     r"|enrolled-marks|enrolled\.sqlite.*"  # `rooms --ban` writes these before a keeper's first start.
     r"|\.DS_Store|\._.*|desktop\.ini|Thumbs\.db|lost\+found|System Volume Information"

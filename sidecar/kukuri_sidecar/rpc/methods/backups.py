@@ -20,6 +20,7 @@ from kukuri_sidecar.errors import (
     ModeMismatch,
     ProfileInUse,
     ProfileLocked,
+    ProfileTooNew,
     StorageError,
     WrongPassword,
 )
@@ -156,6 +157,7 @@ async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBack
         *_ERRORS,
         ProfileInUse,
         ProfileLocked,
+        ProfileTooNew,
         BackupDamaged,
         BackupTooNew,
         WrongPassword,

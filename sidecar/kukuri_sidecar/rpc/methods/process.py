@@ -19,6 +19,7 @@ from kukuri_sidecar.errors import (
     InvalidConfig,
     ProfileInUse,
     ProfileLocked,
+    ProfileTooNew,
     ProtocolMismatch,
     StorageError,
 )
@@ -196,6 +197,7 @@ class PingResult(Result):
         InvalidConfig,
         ProfileInUse,
         ProfileLocked,
+        ProfileTooNew,
         IdentityCorrupt,
         StorageError,
     ),

@@ -20,6 +20,7 @@ DETAILS: dict[str, dict[str, Json]] = {
     "invalid_config": {"field?": _TEXT_OR_NULL, "index?": _NUMBER_OR_NULL},
     "env_locked": {"field": _TEXT},
     "profile_locked": {"reason": {"type": "string", "enum": ["missing", "wrong"]}, "data_dir?": _TEXT},
+    "profile_too_new": {"format": _NUMBER, "supported": _NUMBER},
     "profile_in_use": {"pid": _NUMBER_OR_NULL},
     "storage_error": {"operation": _TEXT},
     "outcome_unknown": {"message_id": _TEXT, "reason": _TEXT},
