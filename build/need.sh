@@ -23,8 +23,8 @@ webkit_ok() { pkg-config --exists webkit2gtk-4.1 librsvg-2.0 2>/dev/null; }
 display_packages="webkit2gtk-driver xvfb xdotool"
 display_ok() { has WebKitWebDriver Xvfb xdotool; }
 # Single tests run these, and skip without them.
-programs_packages="curl dbus gcc libc6-dev git gnome-keyring iproute2 locales mount openssh-client openssl procps systemd util-linux xz-utils"
-programs_ok() { has cc curl dbus-daemon dbus-send git gnome-keyring-daemon ip localedef mount nsenter openssl prlimit ps setpriv ssh ssh-keygen systemd-analyze unshare xz && [ -d /usr/share/i18n/charmaps ]; }
+programs_packages="curl dbus gcc libc6-dev git gnome-keyring iproute2 mount openssh-client openssl procps systemd util-linux xz-utils"
+programs_ok() { has cc curl dbus-daemon dbus-send git gnome-keyring-daemon ip mount nsenter openssl prlimit ps setpriv ssh ssh-keygen systemd-analyze unshare xz; }
 wine_packages="wine wine64 gcc-mingw-w64-x86-64-win32"
 wine_ok() { { command -v wineboot && command -v x86_64-w64-mingw32-gcc; } >/dev/null; }
 # As root, for example in a container, install them without asking.

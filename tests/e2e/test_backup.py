@@ -46,7 +46,7 @@ async def held(host, topic):
 @pytest.mark.long
 async def test_a_group_outlives_all_its_devices(tmp_path):
     gone, answered, secret = tmp_path / "gone", set(), tmp_path / "secret"
-    secret.write_text("roses\r\n", "utf-16")
+    secret.write_text("roses\r\n", "utf-8-sig")
     (gone / "album").mkdir(parents=True)
     (gone / "album" / "rose").write_bytes(b"red")
 

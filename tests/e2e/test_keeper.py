@@ -98,7 +98,7 @@ async def test_a_restart_keeps_the_messages_that_the_keeper_cannot_read(line, tm
             topic = await join(a, key_hex=key.hex(), history={})
             lobby = await join(a, topic="lobby", mode="signed")
             for_keeper = await invite(a, topic, "keeper")
-            file.write_bytes(f"# 家族\r\n\r\n {for_keeper} # again:\r\n{for_keeper}\r\n".encode("utf-16"))
+            file.write_bytes(f"# 家族\r\n\r\n {for_keeper} # again:\r\n{for_keeper}\r\n".encode("utf-8-sig"))
             async with keeper(*line, stderr=stderr) as first:
                 assert first["topic_ids"] == [topic, lobby]
                 for one in (topic, lobby):

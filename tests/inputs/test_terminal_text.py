@@ -1,23 +1,23 @@
 """Piped bytes, arguments and displayed text: as tables in this process, then through the command line."""
 
 import json
-import locale
 import os
 import re
 import subprocess
 import sys
 import unicodedata
 from collections.abc import Iterator
+from io import BytesIO
 from pathlib import Path
 
 import pytest
 from blake3 import blake3
 
-from kits.needs import require
 from kits.terminal_kit import ENV, PATIENCE_S
-from kukuri_sidecar.terminal.decoding import MAX_LINE_CHARS, UnusableInput, decode_text, split_lines
+from kukuri_sidecar.terminal.decoding import MAX_LINE_CHARS, UnusableInput, checked_text, split_lines
 from kukuri_sidecar.terminal.outbox import CAUSES, NOBODY, ChatOutbox
 from kukuri_sidecar.terminal.screen import plain
+from kukuri_sidecar.terminal.secret_files import read_password
 from peers.launcher import from_source
 from peers.sidecar import command
 
@@ -34,52 +34,61 @@ AS_WRITTEN = [
     "a\u3000b\xa0c\xadd",
 ]
 DECODED = [
-    ("UTF-8", b"", []),
-    ("UTF-8", b"a\r\n\r\nb\rc\nd", ["a", "", "b", "c", "d"]),
-    ("UTF-8", b"\xef\xbb\xbfa\n\xef\xbb\xbfb\r", ["a", "b"]),
-    ("ISO-8859-1", b"gr\xfc\xdf\n", ["gr\xfc\xdf"]),
-    ("ISO-8859-1", b"\xff", ["\xff"]),
-    ("WINDOWS-31J", HELLO_CP932 + b"\r\n" + HELLO.encode(), [HELLO, HELLO]),
+    (b"", []),
+    (b"a\r\n\r\nb\rc\nd", ["a", "", "b", "c", "d"]),
+    (b"\xef\xbb\xbfa\n\xef\xbb\xbfb\r", ["a", "b"]),
+    (f"\ufeff{UP}\r\n{HELLO}".encode(), [UP, HELLO]),
+]
+NOT_UTF8 = [
+    HELLO_CP932 + b"\r\nmore",
+    b"gr\xfc\xdf",
+    b"roses\xe3\x81",
+    "roses\r\n".encode("utf-16-le"),
+    "roses\r\n".encode("utf-16-be"),
     *(
-        ("cp932", f"\ufeff{UP}\r\n{HELLO}".encode(encoding), [UP, HELLO])
-        for encoding in ("utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
+        f"\ufeff{UP}\r\n{HELLO}".encode(encoding)
+        for encoding in ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
     ),
 ]
-REFUSED = [
-    ("UTF-8", HELLO_CP932, "is not UTF-8"),
-    ("ANSI_X3.4-1968", b"gr\xfc\xdf", "is not UTF-8"),
-    ("ARMSCII-8", b"\xfc", "is not UTF-8"),
-    ("cp932", b"\x82\n", "neither UTF-8 nor cp932"),
-    ("cp932", f"{HELLO}\n".encode("utf-16-le"), "UTF-16 without a BOM"),
-    ("UTF-8", b"\xff\xfea\0b", "damaged UTF-16"),
-]
 
 
-@pytest.mark.parametrize(("encoding", "data", "lines"), DECODED)
-def test_decoded(encoding: str, data: bytes, lines: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(locale, "getencoding", lambda: encoding)
-    for chunks in ([data], [bytes([byte]) for byte in data]):
-        assert [decode_text(line, "it") for line in split_lines(chunks)] == lines
+@pytest.mark.parametrize(("data", "lines"), DECODED)
+def test_decoded(data: bytes, lines: list[str]) -> None:
+    assert list(split_lines(BytesIO(data))) == lines
 
 
-@pytest.mark.parametrize(("encoding", "data", "cause"), REFUSED)
-def test_refused(encoding: str, data: bytes, cause: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(locale, "getencoding", lambda: encoding)
-    with pytest.raises(UnusableInput, match=cause):
-        decode_text(next(split_lines([data])), "it")
+@pytest.mark.parametrize("data", NOT_UTF8)
+def test_another_encoding_gives_no_line_and_no_password(data: bytes, tmp_path: Path) -> None:
+    message = "line 1 is not UTF-8 text; convert the whole input to UTF-8"
+    with pytest.raises(UnusableInput, match=f"^{message}$"):
+        next(split_lines(BytesIO(data)))
+    (file := tmp_path / "password").write_bytes(data)
+    with pytest.raises(UnusableInput, match=f"^--password-file: {message}$"):
+        read_password(str(file))
 
 
-@pytest.mark.parametrize("surplus", [-1, 0, 1, 20 * MAX_LINE_CHARS])
+@pytest.mark.parametrize("before", ["", "\ufeff", "\ufeff\ufeff", "\ufeff\r\n", " \n\ufeff"])
+@pytest.mark.parametrize("after", ["", "\n", "\r\n", "\r", "\r\r\n", "\n\ufeff", "\n \n"])
+def test_a_password_is_the_same_however_it_is_saved(before: str, after: str, tmp_path: Path) -> None:
+    """Backups depend on it. Only CR and LF end its line, and nothing in it is trimmed or normalised."""
+    password = f" {HELLO}e\u0301\ufeff\x0b\x0c\x1a\x1c\x85\u2028#\t"
+    (file := tmp_path / "password").write_bytes(f"{before}{password}{after}".encode())
+    assert read_password(str(file)) == password
+
+
+@pytest.mark.parametrize(
+    "surplus", [-1, 0, 1, *(MAX_LINE_CHARS + n for n in (-2, -1, 0)), 20 * MAX_LINE_CHARS]
+)
 def test_a_long_line_is_refused_without_being_buffered(surplus: int) -> None:
-    data = b"x" * (MAX_LINE_CHARS + surplus) + b"\nnext"
-    line, following = split_lines(data[at : at + 65_536] for at in range(0, len(data), 65_536))
+    data = b"\xef\xbb\xbf" + b"x" * (MAX_LINE_CHARS + surplus) + b"\nnext"
+    line, following = split_lines(BytesIO(data))
     assert following == "next"
     if surplus <= 0:
-        assert decode_text(line, "it") == "x" * (MAX_LINE_CHARS + surplus)
+        assert checked_text(line, "it") == "x" * (MAX_LINE_CHARS + surplus)
     else:
-        assert len(line) <= MAX_LINE_CHARS + 65_536
+        assert len(line) <= 2 * MAX_LINE_CHARS
         with pytest.raises(UnusableInput, match="more than 1048576 characters"):
-            decode_text(line, "it")
+            checked_text(line, "it")
 
 
 def test_of_all_code_points_only_controls_and_separators_are_replaced() -> None:
@@ -153,33 +162,18 @@ def listener() -> Iterator[Listener]:
 
 @pytest.mark.long
 @pytest.mark.e2e
-def test_utf16_with_crlf_and_empty_lines_is_shown_as_written(listener: Listener) -> None:
-    data = "\r\n".join(["", " ", UP, "", *AS_WRITTEN, "a\u202eb\x1bc\u2028d", ""]).encode("utf-16")
+def test_a_bom_with_crlf_and_empty_lines_is_shown_as_written(listener: Listener) -> None:
+    data = "\r\n".join(["", " ", UP, "", *AS_WRITTEN, "a\u202eb\x1bc\u2028d", ""]).encode("utf-8-sig")
     code, _, errors = run("chat", "garden", "--name", "ann", "--peer", listener.ticket, data=data)
     assert (code, errors) == (0, [])
     listener.hears("ann", UP, *AS_WRITTEN, "a b c d")
 
 
-@pytest.fixture(scope="module")
-def japanese(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """Return the environment of a locale with the encoding CP932."""
-    require("localedef", "locales")
-    path = tmp_path_factory.mktemp("locales") / "ja_JP.CP932"
-    subprocess.run(["localedef", "-i", "C", "-f", "WINDOWS-31J", path], check=True)
-    return {"LOCPATH": str(path.parent), "LC_ALL": path.name}
-
-
 @pytest.mark.e2e
-@pytest.mark.long
-def test_a_topic_name_in_cp932_is_decoded_by_the_locale(japanese: dict[str, str]) -> None:
-    assert run("chat", HELLO_CP932, **japanese)[1].startswith(f"{HELLO}  topic id")
-
-
-@pytest.mark.e2e
-def test_piped_cp932_is_decoded_by_the_locale(listener: Listener, japanese: dict[str, str]) -> None:
+def test_piped_lines_are_sent_up_to_the_first_that_is_not_utf8(listener: Listener) -> None:
     line = ("chat", "garden", "--name", "bob", "--peer", listener.ticket)
-    code, _, errors = run(*line, data=b"\x82\r\n" + HELLO_CP932 + b"\r\n", **japanese)
-    assert (code, errors) == (1, ["not sent: line 1 is neither UTF-8 nor cp932; convert it to UTF-8"])
+    code, _, errors = run(*line, data=HELLO.encode() + (b"\r\n" + HELLO_CP932) * 3)
+    assert (code, errors) == (1, ["not sent: line 2 is not UTF-8 text; convert the whole input to UTF-8"])
     listener.hears("bob", HELLO)
 
 

@@ -66,7 +66,6 @@ NEEDS = {
     ),
     "proc": ("the /proc of Linux", Path("/proc/self/statm").exists),
     "ipv6": ("IPv6 on loopback", lambda: _can_bind(socket.AF_INET6, "::1")),
-    "locales": ("the sources of glibc's locales", Path("/usr/share/i18n/charmaps").exists),
     "symlinks": ("the right to make symbolic links", _can_make_symlinks),
     "links": ("a clone with symbolic links", (ROOT / "packages/node/schema.d.ts").is_symlink),
 }

@@ -50,7 +50,7 @@ def test_an_invitation_brings_the_topic_its_members_and_its_history(tmp_path):
         assert "--peer" not in bob.stdout
         ann.until("bob.*hello")
         file = tmp_path / "family.txt"
-        file.write_bytes(f"# from Ann\r\n{invitation[:70]}\r\n{invitation[70:]}\r\n".encode("utf-16"))
+        file.write_bytes(f"# from Ann\r\n{invitation[:70]}\r\n{invitation[70:]}\r\n".encode("utf-8-sig"))
         with terminal("chat", "--invitation-file", str(file)) as cy:
             cy.until("-- now --")
             assert messages_in(cy.seen) == ["bob: hello"]
@@ -64,7 +64,7 @@ def test_a_typed_password_and_a_saved_one_meet(tmp_path):
         ann.type(f"{PASSWORD}\n")
         ticket = ann.until(f"who has the name and the password can join with {TICKET}")[1]
         header = re.search(r"topic id \w+  private", ann.seen)[0]
-        for encoding, ending in (("utf-16", "\r\n"), ("utf-8-sig", "\n\n")):
+        for encoding, ending in (("utf-8", "\r\n"), ("utf-8-sig", "\n\n")):
             file.write_bytes((unicodedata.normalize("NFD", PASSWORD) + ending).encode(encoding))
             bob = run("chat", "staff", "--password-file", str(file), "--p", ticket, said=f"in {encoding}\n")
             assert (bob.returncode, bob.stderr) == (0, "")
@@ -110,7 +110,7 @@ def test_a_recovery_secret_names_no_topic_and_is_never_quoted():
 
 def test_a_missing_or_unusable_password_never_joins_the_public_topic(tmp_path):
     file = tmp_path / "password.txt"
-    for data, advice in ((b"", "blank"), (b"a\nb\n", "several lines"), (b"a\0b\0", "without a BOM")):
+    for data, advice in ((b"", "blank"), (b"a\nb\n", "several lines"), (b"a\0b\0", "not UTF-8")):
         file.write_bytes(data)
         assert advice in refusal("chat", "staff", "--password-file", str(file))
     assert "give the path" in refusal("chat", "staff", "--password-file", "")
@@ -124,8 +124,8 @@ def test_a_missing_or_unusable_password_never_joins_the_public_topic(tmp_path):
 def test_the_size_of_a_file_is_bounded(tmp_path):
     file = tmp_path / "large"
     for size in (MAX_CONFIG_BYTES - 1, MAX_CONFIG_BYTES):
-        file.write_bytes(b"x" * size)
-        assert read_lines(str(file), "--file") == ["x" * size]
+        file.write_bytes((b"x" * 1023 + b"\n") * (size // 1024) + b"x" * (size % 1024))
+        assert read_lines(str(file), "--file") == ["x" * 1023] * (MAX_CONFIG_BYTES // 1024)
     file.write_bytes(b"x" * (MAX_CONFIG_BYTES + 1))
     with pytest.raises(UnusableInput, match="larger than 8 MiB"):
         read_lines(str(file), "--file")

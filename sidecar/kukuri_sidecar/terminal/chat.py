@@ -19,7 +19,7 @@ from kukuri_sidecar.terminal import chat_group, chat_moderation
 from kukuri_sidecar.terminal.chat_history import CURSOR_NAME, ChatHistory
 from kukuri_sidecar.terminal.chat_people import HELP, NAME_CHARS, SHORT, People
 from kukuri_sidecar.terminal.chat_topic import ChatTopic, choose_topic
-from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
+from kukuri_sidecar.terminal.decoding import UnusableInput, checked_text
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
 from kukuri_sidecar.terminal.outbox import DELIVERY_S, ChatOutbox
 from kukuri_sidecar.terminal.screen import console, plain, print_json, warn
@@ -188,7 +188,7 @@ class Chat:
         """Publish each line that is not blank, and report those that cannot be sent."""
         for number, line in enumerate(lines, 1):
             try:
-                text = decode_text(line, f"line {number}")
+                text = checked_text(line, f"line {number}")
                 if not self._as_json and (self._obey(text.strip().lower()) or self._refuse_command(text)):
                     continue
                 if text.strip():

@@ -7,7 +7,7 @@ import secrets
 from dataclasses import dataclass, field
 
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
+from kukuri_sidecar.terminal.decoding import UnusableInput, checked_text
 from kukuri_sidecar.terminal.host import Json
 from kukuri_sidecar.terminal.secret_files import read_invitation_lines, read_password
 
@@ -36,7 +36,7 @@ def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
     if arguments.greeting is not None:
         if not (topic.is_group and "invitation" in topic.params):
             raise UnusableInput("--greeting goes with an invitation to a group")
-        topic.params["greeting"] = decode_text(arguments.greeting, "--greeting")
+        topic.params["greeting"] = checked_text(arguments.greeting, "--greeting")
     return topic
 
 

@@ -10,7 +10,7 @@ from queue import Empty, SimpleQueue
 from kukuri_sidecar.terminal import local_service
 from kukuri_sidecar.terminal.chat_group import groups_named
 from kukuri_sidecar.terminal.chat_people import NAME_CHARS, SHORT
-from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
+from kukuri_sidecar.terminal.decoding import UnusableInput, checked_text
 from kukuri_sidecar.terminal.host import Host, Json
 from kukuri_sidecar.terminal.screen import print_json, warn
 from kukuri_sidecar.terminal.send import wait_for_relay
@@ -62,7 +62,7 @@ class Service:
 
 def run(arguments: argparse.Namespace) -> int:
     """Print an invitation, and pass the streams of its guests to the port until Ctrl-C."""
-    service = Service(*local_service.read_place(decode_text(arguments.port, "the port")))
+    service = Service(*local_service.read_place(checked_text(arguments.port, "the port")))
     if not 1 <= arguments.uses <= MAX_USES:
         raise UnusableInput(f"--uses: give a number from 1 to {MAX_USES}")
     service.look()

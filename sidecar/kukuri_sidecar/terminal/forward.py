@@ -10,7 +10,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.topics.invitation import GroupInvitation, decode_invitation, encode_invitation
 from kukuri_sidecar.terminal.chat_group import ChatGroup
 from kukuri_sidecar.terminal.chat_people import NAME_CHARS
-from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
+from kukuri_sidecar.terminal.decoding import UnusableInput, checked_text
 from kukuri_sidecar.terminal.expose import NAME
 from kukuri_sidecar.terminal.host import Host, Json
 from kukuri_sidecar.terminal.local_service import read_port
@@ -32,7 +32,7 @@ _REASONS = {
 def run(arguments: argparse.Namespace) -> int:
     """Print the local address, and serve it until Ctrl-C; return 1 if nobody lets us in."""
     invitation = _read_invitation(arguments)
-    port = 0 if arguments.port in (None, "0") else read_port(decode_text(arguments.port, "--port"))
+    port = 0 if arguments.port in (None, "0") else read_port(checked_text(arguments.port, "--port"))
     params = {"peer": invitation.hints[0].endpoint_id.hex(), "alpn": NAME, "port": port}  # its maker
     events: SimpleQueue[Json] = SimpleQueue()
     with Host(own_options(arguments), events.put) as host:
@@ -71,7 +71,7 @@ def _read_invitation(arguments: argparse.Namespace) -> GroupInvitation:
     if arguments.pasted is None:
         text = "".join(read_invitation_lines(arguments.invitation_file, "--invitation-file").values())
     else:
-        text = decode_text(arguments.pasted, "the invitation")
+        text = checked_text(arguments.pasted, "the invitation")
     try:
         invitation = decode_invitation(text)
     except DecodeError as exc:

@@ -9,7 +9,7 @@ from kukuri_sidecar.common_types import MAX_BLOB_BYTES
 from kukuri_sidecar.errors import DecodeError, SidecarError
 from kukuri_sidecar.node.blobs.files import put_in_place, refuse_existing, typed_errors
 from kukuri_sidecar.node.blobs.long_paths import extended, shown
-from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
+from kukuri_sidecar.terminal.decoding import UnusableInput, checked_text
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
 from kukuri_sidecar.terminal.paths import absolute, is_text, reachable
 from kukuri_sidecar.terminal.progress_bar import ProgressBar, extent
@@ -24,7 +24,7 @@ EXIT_NOT_RECEIVED = 1
 
 def run(arguments: argparse.Namespace) -> int:
     """Download the file; return 1 if no peer supplies it."""
-    ticket = clean_id(decode_text(arguments.ticket, "the ticket"))
+    ticket = clean_id(checked_text(arguments.ticket, "the ticket"))
     try:
         _, blob_hash = decode_blob_ticket(ticket)
     except DecodeError as exc:

@@ -7,10 +7,11 @@ import getpass
 import os
 import re
 import warnings
+from io import BytesIO
 
 from kukuri_sidecar.node.config.file import MAX_CONFIG_BYTES
 from kukuri_sidecar.node.storage.sealing import CHECK_FILE
-from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text, split_lines
+from kukuri_sidecar.terminal.decoding import UnusableInput, checked_text, split_lines
 from kukuri_sidecar.terminal.screen import warn
 from kukuri_sidecar.wire.pasted import clean_id
 
@@ -23,7 +24,7 @@ def read_lines(path: str, option: str) -> list[str]:
             data = file.read(MAX_CONFIG_BYTES + 1)
         if len(data) > MAX_CONFIG_BYTES:
             raise UnusableInput(f"the file is larger than {MAX_CONFIG_BYTES >> 20} MiB")
-        return list(split_lines([data] if data else []))
+        return list(split_lines(BytesIO(data)))
     except OSError as exc:
         raise UnusableInput(f"{option}: {exc.strerror}; give the path of a file") from None
     except UnusableInput as exc:
@@ -44,7 +45,7 @@ def read_password(path: str | None, prompt: str = "password: ") -> str:
         raise UnusableInput("the password is blank")
     if len(lines) > 1:
         raise UnusableInput("--password-file: the file has several lines; leave only the password in it")
-    password = decode_text(lines[0], "the password")
+    password = checked_text(lines[0], "the password")
     if password != password.strip():
         warn("warning: the password begins or ends with a space, which is part of it")
     return password

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from kukuri_sidecar import __version__
 from kukuri_sidecar.node.storage.location import why_no_profile
-from kukuri_sidecar.terminal.decoding import UNDECODED, UnusableInput, decode_text
+from kukuri_sidecar.terminal.decoding import UNDECODED, UnusableInput, checked_text
 from kukuri_sidecar.terminal.host import Host, Json
 from kukuri_sidecar.terminal.screen import warn
 from kukuri_sidecar.wire.account_secret import reveals_secret
@@ -21,13 +21,13 @@ _INVITATION = re.compile("kukuritopic(?:t[qu]a|[a-z2-7]{64})|(?:t[quy]a|teb)[a-z
 
 
 def read_text_arguments(arguments: argparse.Namespace) -> None:
-    """Fix the encoding of text arguments and normalize topic names, in place. Raises UnusableInput."""
+    """Check the encoding of text arguments and normalize topic names, in place. Raises UnusableInput."""
     if "name" in arguments:
-        arguments.name = decode_text(arguments.name, "--name")
+        arguments.name = checked_text(arguments.name, "--name")
     if "id" in arguments:
-        arguments.id = decode_text(arguments.id, "the id")
+        arguments.id = checked_text(arguments.id, "the id")
     if "peer" in arguments:
-        arguments.peer = [decode_text(peer, "--peer") for peer in arguments.peer]
+        arguments.peer = [checked_text(peer, "--peer") for peer in arguments.peer]
         if any(map(_is_invitation, arguments.peer)):
             raise UnusableInput("--peer takes no invitation; give it to `chat` in place of the topic's name")
     if arguments.command == "chat":
@@ -52,7 +52,7 @@ def _topic_name(typed: str, *, is_exact: bool) -> str:
             "--topic takes the name of a public topic; an invitation is for `chat`, "
             "or for the file of `doctor --invitation-file` or `serve keeper --invitations`"
         )
-    typed = decode_text(typed, "the topic name")
+    typed = checked_text(typed, "the topic name")
     name, changes = (typed, []) if is_exact else tidy_name(typed)
     if not name:
         raise UnusableInput("the topic name is blank")

@@ -9,24 +9,20 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterator
-from io import BufferedIOBase, TextIOWrapper
+from io import TextIOWrapper
 
-from kukuri_sidecar.terminal.decoding import legacy_encoding, split_lines
+from kukuri_sidecar.terminal.decoding import split_lines
 
 ENABLE_VIRTUAL_TERMINAL_PROCESSING = 4
 STD_INPUT_HANDLE = -10
 STD_OUTPUT_HANDLE = -11
-CHUNK_BYTES = 1 << 16
 
 
 def prepare() -> None:
     """Set the encoding of stdin, stdout and stderr. Characters that cannot be encoded print as "?"."""
     for stream in (sys.stdin, sys.stdout, sys.stderr):
         if isinstance(stream, TextIOWrapper):
-            if sys.platform == "win32":
-                encoding = None if stream.isatty() else "utf-8"
-            else:
-                encoding = legacy_encoding() if stream.isatty() else None
+            encoding = "utf-8" if sys.platform == "win32" and not stream.isatty() else None
             stream.reconfigure(encoding=encoding, errors="replace")
     _add_console_mode(STD_OUTPUT_HANDLE, ENABLE_VIRTUAL_TERMINAL_PROCESSING)
 
@@ -41,8 +37,8 @@ def is_interactive() -> bool:
 
 def stdin_lines() -> Iterator[str]:
     """Yield each line of stdin without its line ending. Yield nothing if stdin is closed."""
-    if sys.stdin and isinstance(buffer := sys.stdin.buffer, BufferedIOBase):
-        yield from split_lines(iter(lambda: buffer.read1(CHUNK_BYTES), b""))
+    if sys.stdin:
+        yield from split_lines(sys.stdin.buffer)
 
 
 def _add_console_mode(standard_handle: int, flags: int) -> bool:
