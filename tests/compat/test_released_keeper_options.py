@@ -1,4 +1,4 @@
-"""The last release's abbreviations of a keeper's options, and one folder under that release and ours."""
+"""One keeper's folder under the last release and ours."""
 
 from asyncio import sleep
 from types import SimpleNamespace
@@ -7,41 +7,12 @@ import pytest
 
 from e2e.kept_files import kept, share
 from kits.operator_kit import FIXED_PORT, app, enrolled, meets, rows
-from kukuri_sidecar.terminal.arguments import make_parser
 from peers import released
 from sim.town.keeper import serve
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 pytestmark = [pytest.mark.long, pytest.mark.last_release]
-
-
-def keeper_parser(parser):
-    for name in ("serve", "keeper"):
-        parser = parser._subparsers._group_actions[0].choices[name]
-    return parser
-
-
-def meaning(parser, word):
-    """Return what a word on the command line sets, or None if it is refused."""
-    for value in ([], ["7"]):
-        try:
-            return vars(parser.parse_args(["--data-dir", "keeper", word, *value]))
-        except SystemExit as exc:
-            if not exc.code:
-                return {}  # It has printed the help.
-    return None
-
-
-def test_each_abbreviation_keeps_its_meaning():
-    theirs = keeper_parser(released_program(released.LAST).module("terminal.arguments").make_parser())
-    ours, names = keeper_parser(make_parser()), theirs._option_string_actions
-    words = sorted({name[:end] for name in names for end in range(3, len(name) + 1)})
-    accepted = {word: meant for word in words if (meant := meaning(theirs, word)) is not None}
-    assert {"--s", "--c", "--q", "--fi", "--exp"} <= accepted.keys()
-    for word, meant in accepted.items():
-        assert (found := meaning(ours, word)) is not None, word
-        assert meant.items() <= found.items(), word
 
 
 async def serve_release(laptop, program):

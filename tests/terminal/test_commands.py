@@ -14,12 +14,29 @@ import pytest
 
 from kits.terminal_kit import ENV, ESCAPE, NOBODY, PATIENCE_S, run, terminal
 from kukuri_sidecar import common_types
+from kukuri_sidecar.terminal.arguments import make_parser
 from kukuri_sidecar.terminal.doctor import TITLES
 from peers.sidecar import command
 
 
 def test_every_check_has_a_title() -> None:
     assert {*TITLES} == {*get_args(common_types.CheckId)}
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "--vers",
+        "chat x --hist",
+        "rooms --data-dir d --b",
+        "serve dht --keep",
+        "serve keeper --data-dir d --enr",
+    ],
+)
+def test_an_abbreviated_option_is_refused(words: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        make_parser().parse_args(words.split())
+    assert f"unrecognized arguments: {words.split()[-1]}" in capsys.readouterr().err
 
 
 def test_doctor_in_a_pipe_has_no_colours_and_an_exit_code() -> None:

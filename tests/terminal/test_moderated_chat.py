@@ -7,7 +7,6 @@ from base64 import b64decode
 import pytest
 
 from kits.terminal_kit import run, terminal
-from kukuri_sidecar.terminal.arguments import make_parser
 from kukuri_sidecar.terminal.chat_moderation import ChatModeration
 from kukuri_sidecar.terminal.screen import print_json
 
@@ -63,11 +62,6 @@ def test_json_has_no_control_characters(capsys):
     line = capsys.readouterr().out
     assert json.loads(line) == {"greeting": GREETING}
     assert not re.search(r"[\x00-\x1f\x7f-\x9f]", line[:-1])
-
-
-@pytest.mark.parametrize("option", ["--g", "--gr", "--gro"])
-def test_the_abbreviations_of_group_still_work(option):
-    assert make_parser().parse_args(["chat", "club", option]).group
 
 
 @pytest.mark.long

@@ -49,12 +49,11 @@ def test_the_key_is_typed_or_in_a_file(monkeypatch, line, typed, refusal):
         assert read_storage_key(parsed(f"watch {line}")) == KEY
 
 
-def test_the_key_is_no_argument_and_released_abbreviations_stay(capsys):
+def test_the_key_is_no_argument(capsys):
     for option in "--storage-key ", "--storage-key-hex=":
         with pytest.raises(SystemExit):
             parsed(f"serve keeper --data-dir me {option}{KEY.hex()}")
     assert KEY.hex() not in capsys.readouterr().err
-    assert (parsed("chat staff --ask").ask_password, parsed("watch --s 3").seconds) == (True, 3)
 
 
 def test_deleting_a_room_needs_the_key(folder, capsys):

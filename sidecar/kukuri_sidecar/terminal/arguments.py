@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import argparse
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from kukuri_sidecar.serve import add_modes
 
@@ -51,14 +51,20 @@ exit codes:
 """
 
 
+class _Parser(argparse.ArgumentParser):
+    """Refuses abbreviations, which each new option could make ambiguous. Subcommands get this class too."""
+
+    def __init__(self, **options: Any) -> None:  # Any: whatever argparse passes to a subcommand's parser
+        super().__init__(allow_abbrev=False, **options)
+
+
 def make_parser() -> argparse.ArgumentParser:
     """Return the parser of the complete command line."""
-    parser = argparse.ArgumentParser(
+    parser: argparse.ArgumentParser = _Parser(
         prog="kukuri-sidecar",
         description=OVERVIEW,
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
     )
     parser.add_argument(
         "--framing",
@@ -164,12 +170,8 @@ def _add_storage_key(command: argparse.ArgumentParser) -> None:
         if isinstance(action, argparse._SubParsersAction):
             for below in action.choices.values():
                 _add_storage_key(below)
-    if "--data-dir" not in (options := command._option_string_actions):
+    if "--data-dir" not in command._option_string_actions:
         return
-    # These abbreviations are released, and the options below would make them ambiguous.
-    for short in ("--a", "--as", "--ask", "--ask-", "--s"):
-        if len(meant := [action for name, action in options.items() if name.startswith(short)]) == 1:
-            options[short] = meant[0]
     key = command.add_mutually_exclusive_group()
     key.add_argument("--ask-storage-key", action="store_true", help="type the key that seals the profile")
     key.add_argument("--storage-key-file", metavar="FILE", help="read that key from this file")
@@ -196,7 +198,7 @@ def _add_streams(commands: argparse._SubParsersAction[argparse.ArgumentParser]) 
 
 
 class _Ban(argparse.Action):
-    """Without an id, ``--ban`` is a released abbreviation of ``--banned``."""
+    """Without an id, ``--ban`` lists the bans, as ``--banned`` does."""
 
     def __call__(
         self, parser: argparse.ArgumentParser, given: argparse.Namespace, value: object, option: object = None
@@ -210,9 +212,7 @@ def _add_rooms(commands: argparse._SubParsersAction[argparse.ArgumentParser]) ->
     rooms.add_argument("--invitations", metavar="FILE", help="show each room's line in this file")
     action = rooms.add_mutually_exclusive_group()
     action.add_argument("--delete", metavar="ID", help="delete this room's history, state and files")
-    banned = action.add_argument("--banned", action="store_true", help="list the groups that may not enrol")
-    # These abbreviations are released, and the next option would make them ambiguous.
-    rooms._option_string_actions |= {"--b": banned, "--ba": banned}
+    action.add_argument("--banned", action="store_true", help="list the groups that may not enrol")
     action.add_argument(
         "--ban",
         metavar="WHOLE_ID",
@@ -256,8 +256,6 @@ def _add_private_options(chat: argparse.ArgumentParser) -> None:
     entry.add_argument(
         "--group", action="store_true", help="open the group of this name in --data-dir, or make it"
     )
-    # These abbreviations are released, and --greeting would make them ambiguous.
-    entry.add_argument("--g", "--gr", dest="group", action="store_true", help=argparse.SUPPRESS)
     entry.add_argument("--private", action="store_true", help="make a new topic and print its invitation")
     _add_secrets(chat, entry)
     group.add_argument("--greeting", metavar="TEXT", help="for the admins, if the invitation needs approval")
@@ -268,7 +266,7 @@ def _add_secrets(command: argparse.ArgumentParser, entry: argparse._MutuallyExcl
     entry.add_argument("--ask-password", action="store_true", help="join with a password that you type")
     entry.add_argument("--password-file", metavar="FILE", help="join with the password in this file")
     entry.add_argument("--invitation-file", metavar="FILE", help="join with the invitation in this file")
-    # Were these not declared, argparse would take them for the options above, and the secret for a path.
+    # Were these not declared, argparse's error would quote the secret.
     for option, advice in (
         ("--password", "--ask-password or --password-file"),
         ("--invitation", "--invitation-file"),
@@ -281,8 +279,6 @@ def _add_secrets(command: argparse.ArgumentParser, entry: argparse._MutuallyExcl
             default=argparse.SUPPRESS,
             help=argparse.SUPPRESS,
         )
-    # This abbreviation of --peer is released, and --password would make it ambiguous.
-    command.add_argument("--p", dest="peer", action="append", help=argparse.SUPPRESS)
 
 
 class _Refused(argparse.Action):

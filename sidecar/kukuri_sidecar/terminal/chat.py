@@ -224,7 +224,7 @@ class Chat:
         if self.editor or (sys.stdin and sys.stdin.isatty()):
             self.say(f"not sent: {why}", style="yellow")
             return True
-        # Scripts have always been able to send such lines.
+        # Piped text may begin with a slash by chance, but a misspelt ruling must not be posted.
         if self.group and chat_moderation.is_misspelt(found[0]):
             raise UnusableInput(why)
         return False

@@ -9,7 +9,7 @@ from kukuri_sidecar.terminal.host import Json
 
 SHORT = 10
 NAME_CHARS = 48  # This many fit into a member's state, even with four bytes each.
-NAMELESS_S = 1.0  # A neighbour that has not named itself by then is an older program.
+NAMELESS_S = 1.0  # A neighbour that has not named itself by then has no presence, like a Rust peer.
 HELP = (
     "/who lists who is here, /more shows older messages, /undo takes back your last one, /help shows this, "
     "Ctrl-D ends. Other lines are sent; put a space before one that looks like a command."

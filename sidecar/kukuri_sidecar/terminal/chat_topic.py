@@ -67,7 +67,7 @@ def _choose(arguments: argparse.Namespace) -> ChatTopic:
     elif has_lock:
         params["password"] = read_password(arguments.password_file)
     else:
-        params["allow_unsigned"] = True  # The `chat` of release 0.1.0 does not sign.
+        params["allow_unsigned"] = True  # Rust peers and plain topics do not sign.
     return ChatTopic(params, history is not None)
 
 

@@ -113,7 +113,7 @@ def kind_at(address: Address) -> Kind:
         page = _get(address, moved[1], is_tls=is_tls) or b""  # to Vite's `base`
     if below := re.search(rb'"' + _PATH + rb'/@vite/client"', page):
         client += _get(address, below[1] + b"/@vite/client", is_tls=is_tls) or b""
-    # The plugin marks Vite's client. In 0.3.0, and with `ws: false`, it names its bridge in the page.
+    # The plugin marks Vite's client. With `ws: false`, it names its bridge in the page.
     if b"globalThis.__KUKURI_VITE__ =" in client or b'name="kukuri-bridge"' in page:
         return "vite_with_plugin"
     return "vite" if b"function createHotContext" in client else "web"
