@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import PyInstaller
+from PyInstaller.utils.hooks import collect_data_files
 
 sys.path[:0] = [SPECPATH, os.path.join(SPECPATH, "..", "sidecar")]
 import docstrings
@@ -19,7 +20,10 @@ ONE_FILE = "--one-file" in sys.argv  # for Tauri's externalBin: unpacks itself a
 analysis = Analysis(
     ["../sidecar/kukuri_sidecar/__main__.py"],
     pathex=["../sidecar"],
-    datas=[("../rpc-schema/openrpc.json", "kukuri_sidecar/rpc/schema")],
+    datas=[
+        ("../rpc-schema/openrpc.json", "kukuri_sidecar/rpc/schema"),
+        *collect_data_files("argcomplete", includes=["bash_completion.d/*"]),
+    ],
     # anyio reads its own sources to import its parts lazily.
     module_collection_mode={"anyio": "pyz+py"},
     # Imported by name, or from inside extension modules, where PyInstaller cannot see it.

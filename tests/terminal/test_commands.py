@@ -1,7 +1,9 @@
 """The commands for users: on a terminal, in a pipe, and by their exit codes."""
 
 import json
+import os
 import re
+import shlex
 import shutil
 import signal
 import socket
@@ -129,29 +131,39 @@ def test_resolve_and_wrong_arguments() -> None:
     assert run("doctor", "--peer", "nonsense").returncode == 2
 
 
+# Key: a shell. Value: how it loads the script, and prints what Tab offers for the line in $TYPED.
+TAB = {
+    "bash": "source <(kukuri-sidecar completion bash); read -ra spec < <(complete -p kukuri-sidecar);"
+    'COMP_LINE=$TYPED COMP_POINT=${#TYPED} "${spec[-2]}" kukuri-sidecar; printf "%s\\n" "${COMPREPLY[@]}"',
+    "fish": 'kukuri-sidecar completion fish | source; complete -C "$TYPED"',
+}
+
+
+@pytest.mark.e2e
+@pytest.mark.skipif(os.name == "nt", reason="it needs a script on the PATH")
+@pytest.mark.parametrize("shell", ["bash", pytest.param("fish", marks=pytest.mark.long)])
 @pytest.mark.parametrize(
-    ("words", "wanted"),
+    ("typed", "wanted"),
     [
-        (["do"], ["doctor"]),
-        (["serve", ""], ["dht", "relay", "pkarr-relay", "dns", "keeper", "--help"]),
-        (["serve", "dht", "--no"], ["--nodes"]),
-        (["completion", "z"], ["zsh"]),
-        (["chat", "--p"], ["--peer", "--private", "--password-file"]),
+        ("do", "doctor"),
+        ("serve ", "dht relay pkarr-relay dns keeper --help"),
+        ("serve dht --no", "--nodes"),
+        ("completion z", "zsh"),
+        ("chat --p", "--peer --private --password-file"),
+        ("send ro", "rose.jpg"),
     ],
 )
-def test_bash_completes(words: list[str], wanted: list[str]) -> None:
-    script = run("completion", "bash").stdout
-    ask = f'{script}\nCOMP_WORDS=(it "$@"); COMP_CWORD=$#; _kukuri_sidecar; echo "${{COMPREPLY[@]}}"'
-    found = subprocess.run(["bash", "-c", ask, "-", *words], capture_output=True, text=True, check=True)
-    assert sorted(found.stdout.split()) == sorted(wanted)
-
-
-@pytest.mark.parametrize("shell", ["zsh", "fish"])
-def test_other_shells_understand_their_script(shell: str) -> None:
-    script = run("completion", shell).stdout
-    assert "pkarr-relay" in script
-    if shutil.which(shell):  # not on every machine
-        subprocess.run([shell, "-n"], input=script, text=True, check=True)
+def test_tab_completes(shell: str, typed: str, wanted: str, tmp_path: Path) -> None:
+    if not shutil.which(shell):
+        pytest.skip(f"it needs {shell}")
+    (tmp_path / "rose.jpg").touch()
+    (program := tmp_path / "kukuri-sidecar").write_text(
+        f'#!/bin/sh\nexec {shlex.join(command(frozen=True))} "$@"'
+    )
+    program.chmod(0o755)
+    env = {**ENV, "PATH": f"{tmp_path}:{ENV['PATH']}", "TYPED": f"kukuri-sidecar {typed}"}
+    found = subprocess.check_output([shell, "-c", TAB[shell]], text=True, env=env, cwd=tmp_path)
+    assert sorted(line.split()[0] for line in found.splitlines()) == sorted(wanted.split())
 
 
 def test_drawing_is_loaded_only_to_draw() -> None:
@@ -159,4 +171,4 @@ def test_drawing_is_loaded_only_to_draw() -> None:
     modules = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, text=True, check=True, env=ENV
     )
-    assert not {"rich", "prompt_toolkit", "asyncio", "anyio"} & {*modules.stdout.split()}
+    assert not {"argcomplete", "rich", "prompt_toolkit", "asyncio", "anyio"} & {*modules.stdout.split()}
