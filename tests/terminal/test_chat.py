@@ -201,6 +201,17 @@ def test_the_bare_program_says_what_it_waits_for() -> None:
         screen.until('"uptime_ms"')
 
 
+def test_a_neighbour_that_neither_signs_nor_names_itself_is_heard_and_listed() -> None:
+    async def program(ticket: str, ann) -> None:
+        async with node() as host:
+            joined = await host.call("topic.join", topic=CHAT[1], mode="raw", bootstrap=[ticket])
+            await host.publish(joined["topic_id"], b"plain bytes", if_isolated="queue")
+            await anyio.to_thread.run_sync(ann.until, r"(?s)(?=.*plain bytes).*\+ [0-9a-f]{10}")
+
+    with terminal(*CHAT, "--name", "ann") as ann:
+        anyio.run(program, ann.until(TICKET)[1], ann)
+
+
 def test_plain_chat_and_a_signed_program_hear_each_other() -> None:
     async def program(ticket: str, ann) -> None:
         async with node() as host:
