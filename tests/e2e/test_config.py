@@ -129,15 +129,15 @@ async def test_what_the_environment_fixes_is_shown_and_stays() -> None:
 
 
 async def test_layers_from_the_bundle_to_the_host(tmp_path: Path) -> None:
-    """What `persist` wrote is the next run's user layer; what newer versions know survives."""
+    """What `persist` wrote is the next run's user layer; comments survive."""
     bundle = tmp_path / "bundle.json"
-    bundle.write_text(json.dumps({"max_peers": 10, "log": {"level": "warning"}, "later": 1}))
+    bundle.write_text(json.dumps({"max_peers": 10, "log": {"level": "warning"}, "$schema": "x"}))
     profile = tmp_path / "profile"
     profile.mkdir()
-    (profile / "config.json").write_text('{"newer": {"than": "we"}, "limits": {"topics": 5}}')
+    (profile / "config.json").write_text('{"_note": {"by": "me"}, "limits": {"topics": 5}}')
     options = {"api_version": 1, "data_dir": str(profile), "config": LOOPBACK}
     async with sidecar("--config", str(bundle)) as host:
-        assert len((await host.call("initialize", **options))["warnings"]) == 2
+        assert (await host.call("initialize", **options))["warnings"] == []
         dry = await host.call("config.set", patch={"max_peers": 20}, dry_run=True, persist=True)
         assert dry == {"changed": ["max_peers"], "persisted": False, "warnings": []}
         assert (await host.call("config.get"))["config"]["max_peers"] == 10
@@ -153,7 +153,7 @@ async def test_layers_from_the_bundle_to_the_host(tmp_path: Path) -> None:
         await host.call("config.set", patch={"max_peers": None}, persist=True)
         assert (await host.call("config.get"))["config"]["max_peers"] == 10
         kept = json.loads((profile / "config.json").read_text())
-        assert kept == {"newer": {"than": "we"}, "limits": {"topics": 5}}
+        assert kept == {"_note": {"by": "me"}, "limits": {"topics": 5}}
 
 
 async def test_a_bundle_that_cannot_be_read_is_a_bad_argument(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.e2e, pytest.mark.net, needs_lab]
 
-MEANT = 'unknown key enableDht; did you mean "enable_dht"?'
+MEANT = 'config.json: enableDht: unknown field; did you mean "enable_dht"?'
 REFUSED = [
     (["chat", "holiday", "--config", "config.json"], MEANT),
     (["watch", "--data-dir", "."], MEANT),
@@ -22,7 +22,7 @@ REFUSED = [
     (["chat", "holiday", "--config", ""], '--config "": the path is empty'),
     (["--config", ""], '--config "": the path is empty'),
     (["doctor", "--config", "none.json"], '--config "none.json": No such file'),
-    (["resolve", "ab" * 32, "--config", "note.json"], "note.json, line 2, column 1: JSON allows no comments"),
+    (["resolve", "ab" * 32, "--config", "note.json"], "note.json, line 2, column 1: not valid JSON"),
 ]
 
 
@@ -45,15 +45,6 @@ async def test_a_command_names_the_mistake_and_stops_before_any_packet(tmp_path:
             assert message in line
             assert (done.returncode, done.stdout) == (2, b"")
         assert space.datagrams() == []
-
-
-@pytest.mark.long
-async def test_a_key_that_resembles_no_field_is_printed_and_the_command_runs(tmp_path: Path) -> None:
-    (tmp_path / "app.json").write_text(json.dumps({**LOOPBACK, "later": 1}), "utf-16")
-    with captured() as space:
-        done = await run(space, tmp_path, "chat", "holiday", "--config", "app.json")
-    assert b"app.json: unknown key later ignored" in done.stderr
-    assert done.returncode == 0
 
 
 @pytest.mark.long

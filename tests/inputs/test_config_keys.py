@@ -1,48 +1,34 @@
-"""Misspelt configuration keys: a host keeps starting, but not with the public defaults."""
+"""Unknown configuration keys are refused wherever they stand, so a typo never brings the public defaults."""
 
 import json
+import re
+import subprocess
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from kukuri_sidecar.errors import InvalidConfig
-from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.file import ConfigFile
-from kukuri_sidecar.node.config.layers import value_of
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.config.sources import from_environment
+from kukuri_sidecar.node.storage.profile import Profile
 from lab.net import needs_lab
 from peers.capture import captured
-from peers.sidecar import Json, sidecar
+from peers.sidecar import LOOPBACK, ROOT, Json, RpcError, sidecar
 
-DHT_KEYS = ("enableDht", "ENABLE_DHT", "enable-dht", "enable_dht ", "enable_dth", "enabled_dht", "use_dht")
-OBEYED = [
-    *(({key: False}, "enable_dht", False) for key in (*DHT_KEYS, "enable\uff3fdht", "\u200benable_dht")),
-    ({"DHT": False}, "enable_dht", False),
-    ({"enableDht": "false"}, "enable_dht", False),
-    ({"enableDns": 0}, "enable_dns", False),
-    ({"disable_dht": True}, "enable_dht", False),
-    ({"dht": {"enabled": False}}, "enable_dht", False),
-    ({"net": {"enable_dht": False}}, "enable_dht", False),
-    ({"config": {"enable_dht": False}}, "enable_dht", False),
-    ({"enable_mdns": False}, "enable_local", False),
-    ({"enable_relays": False}, "relay.mode", "disabled"),
-    ({"portMapping": False}, "net.port_mapping", False),
-    ({"persistPeers": False}, "persist_peers", False),
-    ({"relay.mode": "only"}, "relay.mode", "only"),
-    ({"relays": {"urls": []}}, "relay.urls", []),
-    ({"relay": {"url": "https://relay.test"}}, "relay.urls", []),
-    ({"DHT": {"bootstrapNodes": ["dht.test:1"]}}, "dht.bootstrap_nodes", ["dht.test:1"]),
-    ({"network": {"bind_v4": "127.0.0.1:0"}}, "net.bind_v4", "127.0.0.1:0"),
-]
-IGNORED = [
-    ({"maxPeers": 9}, 'maxPeers; did you mean "max_peers"? It is ignored.'),
-    ({"enableDht": True}, 'enableDht; did you mean "enable_dht"? It is ignored.'),
-    ({"disable_dht": False}, 'disable_dht; did you mean "enable_dht"? It is ignored.'),
-    ({"enableDht": False, "enable_dht": True}, 'enableDht; did you mean "enable_dht"? It is ignored.'),
-    ({"bindV4": "nonsense"}, 'bindV4; did you mean "bind_v4" inside "net"? It is ignored.'),
-    *(({key: False}, f"{key} ignored") for key in ("enable_tls", "_enable_dht", "$schema", "later", "node")),
-    ({"ui": {"locale": "ja", "dns": False}}, "ui ignored"),
+UNKNOWN = [
+    *(
+        ({key: False}, f'{key}: unknown field; did you mean "enable_dht"?')
+        for key in ("enableDht", "ENABLE_DHT", "enable-dht", "enable_dht ", "enable_dth", "enable_doh")
+    ),
+    ({"\u200benable_dht": False}, '\\u200benable_dht: unknown field; did you mean "enable_dht"?'),
+    ({"relay": {"only": True}}, "relay.only: unknown field"),
+    ({"relay.mode": "only"}, 'relay.mode: unknown field; did you mean "mode" inside "relay"?'),
+    ({"relays": {"urls": []}}, 'relays: unknown field; did you mean "relay"?'),
+    ({"net": {"enable_dht": False}}, "net.enable_dht: unknown field"),
+    ({"ui": {"locale": "ja"}}, "ui: unknown field"),
+    ({"ui._note": 1}, "ui._note: unknown field"),
 ]
 
 
@@ -50,25 +36,55 @@ def settings(document: Json) -> Settings:
     return Settings(bundle=ConfigFile("app.json", json.dumps(document).encode()), host={}, profile=None)
 
 
-@pytest.mark.parametrize(("document", "field", "value"), OBEYED)
-def test_a_misspelt_restriction_takes_effect_and_is_reported(
-    document: Json, field: str, value: object
-) -> None:
-    found = settings(document)
-    assert (value_of(found.config, field), list(found.effective.origins)) == (value, [field])
-    assert f"? To be safe, {field} is set to " in found.warnings[0]
+@pytest.mark.parametrize(("document", "message"), UNKNOWN)
+def test_an_unknown_key_is_refused_in_both_files(document: Json, message: str, tmp_path: Path) -> None:
+    with pytest.raises(InvalidConfig) as caught:
+        settings(document)
+    assert caught.value.message.startswith(f"app.json: {message}")
+    assert caught.value.details == {"field": message.partition(":")[0], "index": None}
+    with closing(Profile.open(tmp_path)) as profile:
+        profile.write("config.json", json.dumps(document).encode())
+        with pytest.raises(InvalidConfig) as caught:
+            Settings(bundle=None, host={}, profile=profile)
+    assert caught.value.message.startswith(f"config.json: {message}")
 
 
-@pytest.mark.parametrize(("document", "warning"), IGNORED)
-def test_any_other_unknown_key_is_only_reported(document: Json, warning: str) -> None:
-    found = settings(document)
-    assert (found.config, found.warnings) == (Config(), [f"app.json: unknown key {warning}"])
+@pytest.mark.parametrize("key", ["_enable_dht", "//", "# why", "$schema"])
+def test_a_comment_sets_nothing_and_gives_no_warning(key: str) -> None:
+    found = settings({key: {"enable_dht": False}, "relay": {key: False, "mode": "only"}})
+    assert (found.effective.origins, found.warnings) == ({"relay.mode": "bundle"}, [])
 
 
-def test_a_misspelt_variable_takes_effect_and_is_reported() -> None:
-    source = from_environment({"KUKURI_SIDECAR_RELAY_URLS": "", "KUKURI_SIDECAR_NO_DHT": "1"})
-    assert source.values == {"relay": {"urls": []}, "enable_dht": False}
-    assert "did you mean KUKURI_SIDECAR_RELAY__URLS?" in source.warnings[1]
+@pytest.mark.parametrize(
+    ("name", "advice"),
+    [
+        ("KUKURI_SIDECAR_RELAY_URLS", "did you mean KUKURI_SIDECAR_RELAY__URLS?"),
+        ("kukuri_sidecar_net.bind_v4", "did you mean KUKURI_SIDECAR_NET__BIND_V4?"),
+        ("KUKURI_SIDECAR_SECRET_KEY_HEX", "unset or rename it"),
+        ("KUKURI_SIDECAR_NET", "unset or rename it"),
+        ("KUKURI_SIDECAR_", "unset or rename it"),
+    ],
+)
+def test_an_unknown_variable_is_refused_without_its_value(name: str, advice: str) -> None:
+    with pytest.raises(InvalidConfig) as caught:
+        from_environment({name: "hidden"})
+    assert caught.value.message == f"the environment variable {name} names no configuration field; {advice}"
+    assert caught.value.details == {"field": name, "index": None}
+
+
+def test_two_names_of_one_field_must_agree() -> None:
+    upper, lower = "KUKURI_SIDECAR_ENABLE_DHT", "kukuri_sidecar_enable_dht"
+    assert from_environment({upper: "off", lower: "0"}).values == {"enable_dht": False}
+    with pytest.raises(InvalidConfig, match=f"{upper}.*{lower} gives enable_dht another value"):
+        from_environment({upper: "on", lower: "0"})
+
+
+def test_every_variable_that_we_document_or_ship_is_allowed() -> None:
+    search = ["git", "grep", "-Ih", "KUKURI_SIDECAR_", "--", ":!tests", ":!CHANGELOG.md"]
+    names = set(
+        re.findall(r"KUKURI_SIDECAR_\w+", subprocess.check_output(search, cwd=ROOT, encoding="utf-8"))
+    )
+    assert len(from_environment(dict.fromkeys(names, "")).locations) == len(names) - 1 > 0
 
 
 def test_a_misspelt_key_in_a_request_is_refused_with_the_right_name() -> None:
@@ -82,12 +98,13 @@ def test_a_misspelt_key_in_a_request_is_refused_with_the_right_name() -> None:
 @pytest.mark.net
 @pytest.mark.e2e
 @pytest.mark.anyio
-async def test_a_host_with_a_file_in_camel_case_starts_and_sends_nothing(tmp_path: Path) -> None:
-    off = dict.fromkeys(("enableDht", "enableDns", "enablePkarr", "enableLocal", "portMapping"), False)
-    (tmp_path / "app.json").write_text(json.dumps({**off, "relayUrls": [], "later": 1}), "utf-16")
+async def test_a_host_with_a_file_in_camel_case_is_refused_and_sends_nothing(tmp_path: Path) -> None:
+    (tmp_path / "app.json").write_text(json.dumps({"enableDht": False}), "utf-16")
+    # A node that ignored the key would pass the test guard and query this bootstrap address.
+    config = {**LOOPBACK, "dht": {"bootstrap_nodes": ["127.0.0.1:9"]}}
     with captured() as space:
         async with sidecar("--config", str(tmp_path / "app.json"), prefix=space.prefix) as host:
-            assert len((await host.call("initialize", api_version=1, ephemeral=True))["warnings"]) == 7
-            await host.call("topic.join", topic="holiday")
-            assert (await host.call("health.get"))["components"]["dht"]["state"] == "disabled"
+            with pytest.raises(RpcError, match=r"app\.json: enableDht: unknown field") as caught:
+                await host.call("initialize", api_version=1, ephemeral=True, config=config)
+            assert caught.value.kind == "invalid_config"
         assert space.datagrams() == []

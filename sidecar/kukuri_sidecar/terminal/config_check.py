@@ -14,7 +14,7 @@ from kukuri_sidecar.terminal.decoding import UnusableInput
 
 
 def check_config(arguments: argparse.Namespace) -> dict[str, ConfigSource]:
-    """Return the configuration layers. Raises UnusableInput for an unreadable file or a misspelt key."""
+    """Return the configuration layers. Raises UnusableInput for an unreadable file or an unknown key."""
     try:
         # Reject a pipe: it can be read only once, and the sidecar child process must read the file too.
         bundle = None if arguments.config is None else read_bundle(arguments.config, allow_pipe=False)
@@ -23,7 +23,7 @@ def check_config(arguments: argparse.Namespace) -> dict[str, ConfigSource]:
         raise UnusableInput(str(exc.strerror)) from None
     except (InvalidConfig, StorageError) as exc:
         raise UnusableInput(exc.message) from None
-    if mistakes := [message for source in sources.values() for message in source.misspelt]:
+    if mistakes := [message for source in sources.values() for message in source.warnings]:
         raise UnusableInput(" ".join(mistakes))
     return sources
 

@@ -14,7 +14,7 @@ from kukuri_sidecar.errors import InvalidConfig
 from kukuri_sidecar.node.config.field_types import leaves
 from kukuri_sidecar.node.config.fields import MAX_BOOTSTRAP_PEERS, Config
 from kukuri_sidecar.node.config.file import ConfigFile
-from kukuri_sidecar.node.config.layers import MAX_SHOWN_CHARS, Effective, Layer, drop_unknown, resolve
+from kukuri_sidecar.node.config.layers import MAX_SHOWN_CHARS, Effective, Layer, fields_of_file, resolve
 from kukuri_sidecar.node.config.meaning import parse_bind
 from kukuri_sidecar.node.config.sources import ENV_PREFIX, from_environment, from_file
 
@@ -174,14 +174,6 @@ def test_any_layers_give_a_configuration_or_name_a_field(given_layers: dict[str,
         assert again.config == effective.config
 
 
-@given(layers())
-def test_a_file_never_fails_for_what_we_do_not_know(layer: Layer) -> None:
-    known, unknown = drop_unknown(layer)
-    assert drop_unknown(known) == (known, {})
-    if not unknown:
-        assert _told({"user": layer}) == _told({"user": known})
-
-
 @pytest.mark.parametrize("levels", [30, 100_000])
 def test_depth_costs_nothing(levels: int) -> None:
     value: object = 1
@@ -189,14 +181,14 @@ def test_depth_costs_nothing(levels: int) -> None:
         value = {"a": value}
     layer = {"net": {"deep": value}, "max_peers": value}
     assert _refusal(layer).details["field"] == "net.deep"
-    known, unknown = drop_unknown(layer)
-    assert list(unknown) == ["net.deep"]
-    assert _refusal(known).details["field"] == "max_peers"
+    assert (
+        _refusal(fields_of_file({"_": value, "max_peers": value}, "app.json")).details["field"] == "max_peers"
+    )
     while isinstance(value, dict):  # take it apart: Python would recurse to free it at once
         value = value.pop("a")
 
 
-# --- unknown keys: an error from a host, a warning in a file ------------------------------------------------
+# --- unknown keys -------------------------------------------------------------------------------------------
 
 UNKNOWN: list[tuple[dict[str, Any], str]] = [
     ({"x": 1}, "x"),
@@ -218,10 +210,10 @@ def test_an_unknown_key_of_a_host_is_an_error(layer: Layer, name: str) -> None:
 
 
 @pytest.mark.parametrize(("layer", "name"), UNKNOWN, ids=map(str, range(len(UNKNOWN))))
-def test_an_unknown_key_of_a_file_is_named_and_left_out(layer: Layer, name: str) -> None:
-    known, unknown = drop_unknown({**layer, "max_peers": 7})
-    assert list(unknown) == [name]
-    assert resolve({"user": known}).config.max_peers == 7
+def test_an_unknown_key_of_a_file_is_an_error(layer: Layer, name: str) -> None:
+    with pytest.raises(InvalidConfig) as caught:
+        fields_of_file({"max_peers": 7, **layer}, "app.json")
+    assert caught.value.message.partition("; did you mean")[0] == f"app.json: {name}: unknown field"
 
 
 @given(st.binary(max_size=60) | json_values.map(lambda value: json.dumps(value).encode()))
@@ -338,11 +330,6 @@ def test_variables_become_a_layer() -> None:
             "KUKURI_SIDECAR_BOOTSTRAP_PEERS": f" {PEER} , {PEER}@[::1]:5,",
             "KUKURI_SIDECAR_NET__ADVERTISE": "",
             "KUKURI_SIDECAR_BIN": "/somewhere/else",
-            "KUKURI_SIDECAR_SECRET_KEY_HEX": "00",
-            "KUKURI_SIDECAR_NET": "x",
-            "KUKURI_SIDECAR_max_peers": "8",
-            "KUKURI_SIDECAR_NET.BIND_V4": "0.0.0.0:0",
-            "KUKURI_SIDECAR_": "",
             "PATH": "/bin",
         }
     )
@@ -353,13 +340,6 @@ def test_variables_become_a_layer() -> None:
         "log": {"level": "debug"},
         "bootstrap_peers": [PEER, f"{PEER}@[::1]:5"],
     }
-    assert tuple(sorted(warning.split()[1] for warning in source.warnings)) == (
-        "KUKURI_SIDECAR_",
-        "KUKURI_SIDECAR_NET",
-        "KUKURI_SIDECAR_NET.BIND_V4",
-        "KUKURI_SIDECAR_SECRET_KEY_HEX",
-        "KUKURI_SIDECAR_max_peers",
-    )
     effective = resolve({"host": {"max_peers": 9}, "env": source.values})
     assert effective.config.max_peers == 7
     assert set(effective.locked) == {
@@ -396,10 +376,12 @@ def _variable(field: str) -> str:
     )
 )
 def test_any_environment_gives_a_configuration_or_names_a_field(environ: dict[str, str]) -> None:
+    if set(environ) - {_variable(field) for field in FIELDS}:
+        with pytest.raises(InvalidConfig, match="names no configuration field") as caught:
+            from_environment(environ)
+        msgspec.json.encode([caught.value.message, caught.value.details])
+        return
     source = from_environment(environ)
-    ours = {_variable(field) for field in FIELDS} | {ENV_PREFIX + "BIN"}
-    assert len(source.warnings) == sum(name not in ours for name in environ)
-    msgspec.json.encode(source.warnings)  # they become warnings of `initialize`
     effective = _told({"env": source.values})
     if effective is not None:
         assert set(effective.locked) >= {field for field in FIELDS if _variable(field) in environ}
@@ -418,5 +400,4 @@ def test_what_the_environment_can_say_arrives(layer: Layer) -> None:
         text = ",".join(value) if isinstance(value, list) else json.dumps(value)
         environ[_variable(field)] = value if isinstance(value, str) else text
     again = from_environment(environ)
-    assert again.warnings == []
     assert resolve({"env": again.values}).config == effective.config

@@ -142,16 +142,11 @@ def test_a_persisted_value_is_there_after_a_restart(profile: Profile) -> None:
     assert kept(profile) == {}
 
 
-def test_what_only_newer_versions_know_survives(profile: Profile) -> None:
-    """Fields that only a newer version knows are kept."""
-    newer = {"later": {"deep": [1]}, "net": {"advertise": [], "quic_v2": True}, "max_peers": 9}
-    profile.write(CONFIG_FILE, json.dumps(newer).encode())
-    ours = settings(profile)
-    assert ours.warnings == [
-        f"{CONFIG_FILE}: unknown key {name} ignored" for name in ("later", "net.quic_v2")
-    ]
-    change(ours, {"max_peers": 7, "net": {"advertise": None}}, persist=True)
-    assert kept(profile) == {"later": {"deep": [1]}, "net": {"quic_v2": True}, "max_peers": 7}
+def test_comments_survive_a_change(profile: Profile) -> None:
+    commented = {"_note": {"deep": [1]}, "net": {"advertise": [], "//": "why"}, "max_peers": 9}
+    profile.write(CONFIG_FILE, json.dumps(commented).encode())
+    change(settings(profile), {"max_peers": 7, "net": {"advertise": None}}, persist=True)
+    assert kept(profile) == {"_note": {"deep": [1]}, "net": {"//": "why"}, "max_peers": 7}
 
 
 def test_a_file_that_broke_meanwhile_is_not_replaced(profile: Profile) -> None:
@@ -171,11 +166,13 @@ def test_without_a_profile_nothing_is_kept() -> None:
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_file_of_a_windows_editor_is_like_any_other(profile: Profile, encoding: str) -> None:
     """Notepad and PowerShell start a file with a byte order mark."""
-    profile.write(CONFIG_FILE, json.dumps({"max_peers": 7, "später": 1}, ensure_ascii=False).encode(encoding))
+    profile.write(
+        CONFIG_FILE, json.dumps({"max_peers": 7, "_später": 1}, ensure_ascii=False).encode(encoding)
+    )
     ours = settings(profile)
-    assert (ours.config.max_peers, len(ours.warnings)) == (7, 1)
+    assert ours.config.max_peers == 7
     change(ours, {"max_peers": 8}, persist=True)
-    assert kept(profile) == {"max_peers": 8, "später": 1}
+    assert kept(profile) == {"max_peers": 8, "_später": 1}
 
 
 def test_half_a_character_in_a_file_is_named(profile: Profile) -> None:

@@ -130,7 +130,7 @@ def countdown(number: int, action: Callable[[], None]) -> Callable[[], None]:
 
 
 def test_these_are_all_files_and_each_has_a_version(folder: Path) -> None:
-    """config.json is written by the user and has no version; unknown fields stay in it."""
+    """config.json is written by the user and has no version."""
     found = contents(folder)
     assert set(found) == FILES
     assert [name for name, data in found.items() if json.loads(data).get("version") != 1] == [CONFIG_FILE]

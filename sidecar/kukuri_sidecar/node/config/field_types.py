@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from functools import cache
 from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
 
@@ -38,16 +38,6 @@ def leaves() -> dict[str, Any]:
                 yield f"{prefix}{name}", annotation
 
     return dict(walk(schema(), ""))
-
-
-def is_known(path: Sequence[str]) -> bool:
-    """Return whether a path of keys, such as ``["net", "bind_v4"]``, leads to a field or a group."""
-    found: Any = schema()
-    for key in path:
-        if not isinstance(found, dict) or key not in found:
-            return False
-        found = found[key]
-    return True
 
 
 def bare(annotation: Any) -> Any:

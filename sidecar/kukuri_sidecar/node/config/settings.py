@@ -150,7 +150,7 @@ class Settings:
     def save(self, change: ConfigChange) -> bool:
         """Write the change to the profile's configuration file. Return False if there is no profile.
 
-        The rest of the file is preserved, including fields written by newer releases. Raises StorageError.
+        The rest of the file is preserved, including its comments. Raises StorageError.
         """
         from kukuri_sidecar.node.config.syntax import ConfigSyntaxError, parse
 
@@ -158,7 +158,7 @@ class Settings:
             return False
         file = user_file(self._profile.path)
         try:
-            before = parse(file)[0] if file else {}
+            before = parse(file) if file else {}
         except ConfigSyntaxError as exc:
             raise StorageError(str(exc), operation="read") from None
         data = msgspec.json.format(msgspec.json.encode(with_changes(before, change.patch)), indent=2) + b"\n"

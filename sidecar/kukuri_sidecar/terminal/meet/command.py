@@ -34,9 +34,6 @@ def meet(arguments: argparse.Namespace) -> bool:
     effective = merge(sources)
     check_addresses(effective)
     plan = Plan(effective)
-    for source in sources.values():
-        for warning in source.warnings:
-            warn(f"warning: {warning}")
     for warning in interface_warnings(effective.config):
         warn(f"warning: {warning}")
     with progress(is_live=sys.stdout.isatty() and not arguments.json) as on_row:
