@@ -218,10 +218,10 @@ def test_files_that_cannot_be_sealed_are_named(plain):
 
 @pytest.mark.parametrize("full_at", ["", LIST])
 def test_a_full_disk_fails_the_start_rather_than_leave_keys_plain(plain, monkeypatch, full_at):
-    def write(path, chunks, name):
+    def write(path, chunks, name, **options):
         if full_at in name:
             raise OSError(errno.ENOSPC, "No space left on device")
-        write_private(path, chunks, name)
+        write_private(path, chunks, name, **options)
 
     with monkeypatch.context() as patch:
         patch.setattr("kukuri_sidecar.node.storage.profile.write_private", write)

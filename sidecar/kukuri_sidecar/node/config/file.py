@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from contextlib import suppress
 from typing import NamedTuple
 
 CONFIG_FILE = "config.json"
@@ -39,24 +38,6 @@ def read_from_profile(folder: os.PathLike[str]) -> ConfigFile | None:
     except (FileNotFoundError, NotADirectoryError):
         return None
     return ConfigFile(CONFIG_FILE, _read(path, allow_pipe=False))
-
-
-def replace_target(link: os.PathLike[str], data: bytes) -> None:
-    """Atomically replace the file that a symbolic link points to, and keep its mode. Raises OSError."""
-    target = os.path.realpath(link)
-    mode = stat.S_IMODE(os.stat(target).st_mode)
-    temporary = f"{target}.{os.urandom(4).hex()}.tmp"
-    try:
-        with open(temporary, "xb", opener=lambda path, flags: os.open(path, flags, mode)) as file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        with suppress(OSError):  # Some file systems do not support Unix permissions.
-            os.chmod(temporary, mode)
-        os.replace(temporary, target)
-    finally:
-        with suppress(OSError):
-            os.unlink(temporary)
 
 
 def _read(path: str, *, allow_pipe: bool) -> bytes:

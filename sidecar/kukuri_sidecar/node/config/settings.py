@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 
 import msgspec
@@ -12,7 +13,7 @@ from kukuri_sidecar.errors import EnvLocked, StorageError
 from kukuri_sidecar.node.config.chosen import RunningConfig
 from kukuri_sidecar.node.config.exposure import exposure_warnings
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile, replace_target
+from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile
 from kukuri_sidecar.node.config.keeper_lists import KEEPER_FIELDS, keeper_warnings
 from kukuri_sidecar.node.config.layers import (
     Effective,
@@ -24,7 +25,7 @@ from kukuri_sidecar.node.config.layers import (
     with_changes,
 )
 from kukuri_sidecar.node.config.sources import ConfigSource, load, merge, user_file
-from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.storage.profile import TEMPORARY_SUFFIX, Profile, write_atomically
 
 
 class ConfigChange(Struct, frozen=True):
@@ -165,7 +166,10 @@ class Settings:
         path = self._profile.path / CONFIG_FILE
         try:
             if path.is_symlink():
-                replace_target(path, data)
+                target = path.resolve()
+                # Other profiles may link to the same file, so the temporary name is random.
+                temporary = target.with_name(f".{os.urandom(4).hex()}{TEMPORARY_SUFFIX}")
+                write_atomically(target, data, temporary, keeps_mode=True)
             else:
                 self._profile.write(CONFIG_FILE, data)
         except OSError as exc:
