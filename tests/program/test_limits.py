@@ -76,7 +76,7 @@ OF_ONE = """
     node.discovery.provider.MAX_RELAYS node.dht.findings.MAX_FINDS_WAITING
     node.peers.hole_puncher.MAX_OBSERVERS proto.quic.connection.MAX_NOTE_BYTES proto.quic.punching.MAX_ASKS
     proto.quic.punching.MAX_NUMBER proto.quic.punching.MAX_UNANSWERED
-    node.insight.health.MAX_FAILURES rpc.mistakes.MAX_GUESSES
+    node.insight.health.MAX_FAILURES
     node.reachability.own_addresses.MAX_OWN_ADDRESSES node.storage.profile.MAX_FILE_BYTES
     node.providers.registry.MAX_ITEMS node.discovery.plugins.MAX_UNHEARD
     node.rendezvous.candidate_dialer.MAX_PER_HOST node.rendezvous.candidate_dialer.MAX_REMEMBERED

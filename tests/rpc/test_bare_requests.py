@@ -75,8 +75,8 @@ def test_nulls_leave_a_private_topic_private(host: Host) -> None:
 @pytest.mark.parametrize(
     ("message", "step"),
     [
-        (request(0, "topic.publish", {"topic": "x", "payload_b64": ""}), "`topic_id` that `topic.join`"),
-        (request(0, "state.list", {"topic": "x"}), "`topic_id` that `topic.join`"),
+        (request(0, "topic.publish", {"topic": "x", "payload_b64": ""}), "did you mean 'topic_id'?"),
+        (request(0, "state.list", {"topic": "x"}), "did you mean 'topic_id'?"),
         (request(0, "topic.leave", {"topic_id": "x"}), "result of `topic.join`"),
         (request(0, "topic.publish", {"topic_id": "0" * 64, "payload": "hi"}), "payload_b64"),
         (request(0, "topic.join", {"name": "x"}), "topic.join takes topic, "),

@@ -1,4 +1,4 @@
-"""`events.subscribe` accepts a type that no event has, as release 0.1.0 did, and warns of it."""
+"""`events.subscribe` accepts a type that no event has, and warns of it."""
 
 from kukuri_sidecar.rpc.event_queue import TYPE_NAMES
 from rpc.process import Host

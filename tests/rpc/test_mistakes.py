@@ -38,29 +38,20 @@ def publish(payload: str) -> tuple[str, Json]:
             for name in ("topicJoin", "topic/join", "TOPIC_JOIN", "topic.jion")
         ),
         ("initialise", {}, "mean 'initialize'?"),
-        ("topic.subscribe", {}, "mean 'events.subscribe'?"),
         ("xyz", {}, "'xyz': `rpc.discover`"),
         ("initialize", {"apiVersion": 1}, "mean 'api_version'?"),
-        ("initialize", {"api_version": "1"}, "the number without quotes"),
-        ("initialize", {"api_version": 1.0}, "a whole number"),
-        ("initialize", {"api_version": 1, "client": "app"}, "an object, which takes name, version"),
-        ("initialize", {"api_version": 1, "enable_dht": False}, "go inside `config`"),
-        ("initialize", {}, '"params" is missing'),
-        ("topic.join", {"mode": "Signed"}, "mean 'signed'? the values are auto, raw, signed"),
+        ("initialize", {"api_version": "1"}, "api_version: Expected `int`, got `str`"),
+        ("initialize", {"api_version": 1, "enable_dht": False}, "initialize takes api_version, "),
+        ("initialize", {}, "missing required field `api_version`"),
+        ("topic.join", {"mode": "Signed"}, "the values are auto, raw, signed"),
         ("topic.join", {"rendezvous": {"schemes": ["dht"]}}, "the values are announce, provider, tracker"),
         ("topic.join", {"history": {"maxMessages": 1}}, "mean 'max_messages'? history takes hours, "),
-        ("topic.join", {"remember": "True"}, "true or false without quotes"),
-        ("topic.join", {"bootstrap": TOPIC_ID}, "pass a list"),
         ("topic.join", {"topic_id": "demo"}, "takes a name as `topic`"),
         ("topic.publish", {"topic_id": TOPIC_ID, "payload": "hi"}, "mean 'payload_b64'?"),
-        (*publish("hello, world"), "text must be encoded"),
-        (*publish("-_-_"), "URL-safe"),
-        (*publish("aGk"), "lacks the ="),
-        (*publish("aGk=\n"), "line breaks"),
-        (*publish("b'aGk='"), "call `decode`"),
-        ("config.set", {"enable_dht": False}, "go inside `patch`"),
-        ("config.set", {"patch": {"dht": False}}, 'mean "enable_dht"?'),
-        ("config.set", {"patch": {"relay": "only"}}, 'mean "mode" inside "relay"?'),
+        (*publish("hello, world"), "base64"),
+        ("config.set", {"enable_dht": False}, "config.set takes patch"),
+        ("config.set", {"patch": {"enableDht": False}}, 'mean "enable_dht"?'),
+        ("config.set", {"patch": {"relay": "only"}}, "relay: an object expected"),
         ("config.set", {"patch": {"max_peers": "5"}}, "not a string"),
     ],
 )
@@ -83,17 +74,11 @@ def test_advice_never_fails_for_any_param() -> None:
 @pytest.mark.parametrize(
     ("text", "advice"),
     [
-        (PING.replace(b'"', b"'"), "double quotes"),
-        (PING.replace(b'"', b""), "double quotes"),
-        (b"'%b'" % PING, "leave out the quotes"),
-        (PING + PING, "end each request with a newline"),
+        (PING.replace(b'"', b"'"), "as JSON"),
+        (PING + PING, "one whole request"),
         (json.dumps(PING.decode()).encode(), "twice"),
-        (PING.decode().encode("utf-16"), "UTF-16"),
-        (PING.decode().encode("utf-16-le"), "UTF-16"),
-        (PING.decode().encode("utf-8-sig"), "byte order mark"),
-        (PING.replace(b"ping", rb"C:\Users"), "must be doubled"),
-        (b"Content-Length: 40", "the first request had no header"),
-        (b"help", "send JSON such as"),
+        (PING.decode().encode("utf-16"), "in UTF-8"),
+        (PING.decode().encode("utf-8-sig"), "without a byte order mark"),
         (
             PING.replace(b'"ping"', b'"config.set","params":[{}]'),
             "by name, in an object; config.set takes patch",
@@ -108,7 +93,7 @@ def test_text_that_is_no_request(host: Host, text: bytes, advice: str) -> None:
 def test_each_line_of_indented_json_names_the_cause(host: Host) -> None:
     text = json.dumps(json.loads(line("events.grant", 1, subscription=1, credit=1)), indent=2)
     host.send(text.encode() + b"\n")
-    assert all("without indentation" in host.read()["error"]["message"] for _ in text.splitlines())
+    assert all("one whole request" in host.read()["error"]["message"] for _ in text.splitlines())
     host.result("ping")
 
 

@@ -49,8 +49,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.rpc.library import Library
 
 MAX_BATCH = 50
-# Two separate bounds, so that calls which wait for the network cannot crowd out the others. Released hosts
-# may have 32 + 256 calls of any kind and size outstanding.
+# Two separate bounds, so that calls which wait for the network cannot crowd out the others.
 MAX_WAITING = 288
 MAX_EXECUTING = 288
 # A gallery asks for all its pictures at once, and each call may wait for days, so they have a third bound.

@@ -20,6 +20,10 @@ MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # accepted integers fit in
 _IDS = (int, str, float, type(None))
 _PARAMS = (dict, list, type(None))
 _encoder = msgspec.json.Encoder()
+_ONE_REQUEST = (
+    "each line, or each Content-Length in bytes, must hold one whole request, as JSON in UTF-8 without a byte "
+    "order mark"
+)
 _OFFSET = re.compile(r"\(byte (\d+)\)")
 # These patterns find the request id in the first or last bytes of an oversized frame. To avoid matching a
 # nested "id", they allow only scalar members between the id and the outer brace.
@@ -68,9 +72,7 @@ def parse(frame: Frame) -> object:
     except RecursionError:
         raise ParseError(f"nested deeper than {MAX_DEPTH}", offset=0) from None
     except (msgspec.DecodeError, UnicodeDecodeError) as exc:
-        from kukuri_sidecar.rpc.mistakes import about_frame
-
-        text = "; ".join(filter(None, (str(exc), about_frame(frame, str(exc)))))
+        text = f"{exc}; {_ONE_REQUEST}"
         # The error text has no byte offset if the frame is truncated or is not UTF-8.
         found = _OFFSET.search(str(exc))
         raise ParseError(text, offset=int(found[1]) if found else _end_of_utf8(frame)) from None

@@ -119,7 +119,7 @@ class Method:
             from kukuri_sidecar.rpc.mistakes import about_param
 
             path, reason = locate(str(exc))
-            advice = about_param(self.name, self.params, params, path, reason)
+            advice = about_param(self.name, self.params, path, reason)
             if path.endswith("_b64") and (
                 ("`bytes`" in reason and "length" not in reason) or "base64" in reason
             ):
