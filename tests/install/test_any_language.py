@@ -185,20 +185,16 @@ def test_the_guides_header() -> None:
 
 @pytest.mark.long
 @pytest.mark.e2e
-def test_the_real_validator_accepts_the_standard_document() -> None:
+def test_the_real_validator_accepts_the_document() -> None:
     script = """
         const { validateOpenRPCDocument, parseOpenRPCDocument } = require("@open-rpc/schema-utils-js");
-        const documents = process.argv.slice(1).map((path) => require(path));
-        const valid = documents.map((one) => validateOpenRPCDocument(one) === true);
-        parseOpenRPCDocument(documents[0]).then((one) => console.log(`[${valid},${one.methods.length}]`));
+        const document = require(process.argv[1]);
+        const isValid = validateOpenRPCDocument(document) === true;
+        parseOpenRPCDocument(document).then((one) => console.log(`[${isValid},${one.methods.length}]`));
     """
-    paths = [SCHEMA / "openrpc.standard.json", SCHEMA / "openrpc.json"]
-    said = subprocess.check_output(["node", "-e", script, *paths], cwd=INSTALLERS, timeout=PATIENCE_S)
-    standard, released = (json.loads(path.read_bytes()) for path in paths)
-    assert json.loads(said) == [True, False, len(released["methods"])]
-    for kind, details in standard.pop("x-error-details").items():
-        standard["components"]["errors"][kind]["x-details"] = details
-    assert standard == released
+    path = SCHEMA / "openrpc.json"
+    said = subprocess.check_output(["node", "-e", script, path], cwd=INSTALLERS, timeout=PATIENCE_S)
+    assert json.loads(said) == [True, len(json.loads(path.read_bytes())["methods"])]
 
 
 @pytest.mark.e2e

@@ -91,7 +91,8 @@ def test_the_shape_of_the_document() -> None:
         required = [param["required"] for param in method["params"]]
         assert required == sorted(required, reverse=True), "required params stand first"
     for error in DOCUMENT["components"]["errors"].values():
-        assert set(error) == {"code", "message", "data", "x-details"}, "as released hosts know it"
+        assert set(error) == {"code", "message", "data"}
+    assert list(DOCUMENT["x-error-details"]) == list(DOCUMENT["components"]["errors"])
 
 
 def test_every_field_has_a_doc_line_and_a_plain_name() -> None:

@@ -100,17 +100,9 @@ def openrpc() -> Json:
             "schemas": schemas,
             "errors": {error.kind: _error(error) for error in error_kinds()},
         },
+        # OpenRPC allows no extension inside an error.
+        "x-error-details": {error.kind: details_schema(error.kind) for error in error_kinds()},
     }
-
-
-def standard(document: Json) -> Json:
-    """Return the document for strict OpenRPC tools, which allow no extension inside an error.
-
-    Released hosts may read ``x-details`` there, so only this copy moves it, to ``x-error-details``.
-    """
-    plain = {kind: dict(error) for kind, error in document["components"]["errors"].items()}
-    details = {kind: error.pop("x-details") for kind, error in plain.items()}
-    return document | {"components": document["components"] | {"errors": plain}, "x-error-details": details}
 
 
 @cache
@@ -191,7 +183,6 @@ def _error(error: type[SidecarError]) -> Json:
         "code": error.code,
         "message": (error.__doc__ or "").partition("\n")[0].replace("``", "`"),
         "data": {"kind": error.kind, "retryable": error.retryable, "details": {}},
-        "x-details": details_schema(error.kind),
     }
 
 

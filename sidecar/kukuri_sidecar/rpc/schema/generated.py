@@ -8,7 +8,7 @@ import msgspec
 
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.rpc.methods import contract
-from kukuri_sidecar.rpc.schema.document import Json, openrpc, read_if_present, standard
+from kukuri_sidecar.rpc.schema.document import Json, openrpc, read_if_present
 from kukuri_sidecar.rpc.schema.python_stub import stub
 from kukuri_sidecar.rpc.schema.reference import reference
 from kukuri_sidecar.rpc.schema.typescript import declarations
@@ -28,7 +28,6 @@ def files(directory: Path | None = None) -> dict[str, bytes]:
         "kukuri_sidecar.d.ts": declarations(document).encode(),
         "kukuri_sidecar.pyi": stub(document).encode(),
         "openrpc.json": _pretty(document),
-        "openrpc.standard.json": _pretty(standard(document)),
     }
 
 

@@ -41,7 +41,7 @@ def declarations(document: Json) -> str:
         *(line for name, schema in schemas.items() for line in _declaration(name, schema)),
         "/** The `details` of an error, by its kind. */",
         "export interface ErrorDetails {",
-        *(f"  {kind}: {_fields(error['x-details'])};" for kind, error in errors.items()),
+        *(f"  {kind}: {_fields(details)};" for kind, details in document["x-error-details"].items()),
         "}",
         "",
         *_EVENTS_OF.splitlines(),
