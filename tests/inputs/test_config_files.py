@@ -42,7 +42,7 @@ MISTAKES = [
     ("{}\n{}", ", line 2, column 1: not valid JSON: Extra data"),
     ("\n[]", ": a JSON object in { } expected"),
     ("null", ": a JSON object in { } expected"),
-    ('{"max_peers": NaN}', ": max_peers: a whole number"),
+    ('{"max_peers": NaN}', ": NaN is no JSON number"),
     ('{"max_peers": ' + "9" * 5000 + "}", ": "),
     ('{"_": "\\ud83d"}', ": not valid Unicode"),
     ('{"net": {},\n "net": {}}', ': "net" appears twice'),

@@ -21,8 +21,8 @@ _IDS = (int, str, float, type(None))
 _PARAMS = (dict, list, type(None))
 _encoder = msgspec.json.Encoder()
 _ONE_REQUEST = (
-    "each line, or each Content-Length in bytes, must hold one whole request, as JSON in UTF-8 without a byte "
-    "order mark"
+    "each line, or each Content-Length in bytes, must hold one whole request, as JSON in UTF-8 without a "
+    "byte order mark"
 )
 _OFFSET = re.compile(r"\(byte (\d+)\)")
 # These patterns find the request id in the first or last bytes of an oversized frame. To avoid matching a
