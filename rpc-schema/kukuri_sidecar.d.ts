@@ -1509,7 +1509,7 @@ export interface InitializeResult {
   identity: "created" | "ephemeral" | "host" | "loaded";
   /** Dotted names of the configuration fields that an environment variable fixes. */
   locked: Array<string>;
-  /** Problems that did not prevent the start, such as an unknown key in a configuration file; English sentences. */
+  /** Problems that did not prevent the start, such as a damaged file in the profile; English sentences. */
   warnings: Array<string>;
   /** Number of topics that were joined again because of `remember` in `topic.join`. */
   restored_topics: number;
@@ -1752,7 +1752,7 @@ export interface NeighborUpEvent {
   endpoint_id: string;
   /** Always null. Default: null. */
   reason?: null;
-  /** `member`: it has the topic's key, or the topic is public. `keeper`: it cannot read or write. `unknown`: either, as it runs an older version. Trust only `member` with a secret. Default: "member". */
+  /** `member`: it has the topic's key, or the topic is public. `keeper`: it cannot read or write. `unknown`: it has not shown which it is. Trust only `member` with a secret. Default: "member". */
   role?: "keeper" | "member" | "unknown";
 }
 
@@ -3416,7 +3416,7 @@ export interface TopicPublishedEvent {
   topic_id: string;
   /** Id of the message, from the result of `topic.publish`. */
   message_id: string;
-  /** `acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or an early sidecar of version 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: gone from the history unacknowledged; or it was never in it, and was not acknowledged within 30 s or queued for too long. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it is in the history and nobody has acknowledged it yet; members with history will still get it. */
+  /** `acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: gone from the history unacknowledged; or it was never in it, and was not acknowledged within 30 s or queued for too long. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it is in the history and nobody has acknowledged it yet; members with history will still get it. */
   state: "acked" | "expired" | "failed" | "refused" | "stored";
   /** Number of neighbours that have acknowledged it, except those that refuse it. */
   acked_by: number;

@@ -1396,7 +1396,7 @@ class InitializeResult(TypedDict, total=False):
     locked: Required[list[str]]
     """Dotted names of the configuration fields that an environment variable fixes."""
     warnings: Required[list[str]]
-    """Problems that did not prevent the start, such as an unknown key in a configuration file; English sentences."""
+    """Problems that did not prevent the start, such as a damaged file in the profile; English sentences."""
     restored_topics: Required[int]
     """Number of topics that were joined again because of `remember` in `topic.join`."""
 
@@ -1619,7 +1619,7 @@ class NeighborUpEvent(EventHeader, total=False):
     reason: None
     """Always null."""
     role: Literal["keeper", "member", "unknown"]
-    """`member`: it has the topic's key, or the topic is public. `keeper`: it cannot read or write. `unknown`: either, as it runs an older version. Trust only `member` with a secret."""
+    """`member`: it has the topic's key, or the topic is public. `keeper`: it cannot read or write. `unknown`: it has not shown which it is. Trust only `member` with a secret."""
 
 class NetConfig(TypedDict, total=False):
     """Network sockets and addresses."""
@@ -3167,7 +3167,7 @@ class TopicPublishedEvent(EventHeader, total=False):
     message_id: Required[str]
     """Id of the message, from the result of `topic.publish`."""
     state: Required[Literal["acked", "expired", "failed", "refused", "stored"]]
-    """`acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or an early sidecar of version 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: gone from the history unacknowledged; or it was never in it, and was not acknowledged within 30 s or queued for too long. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it is in the history and nobody has acknowledged it yet; members with history will still get it."""
+    """`acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: gone from the history unacknowledged; or it was never in it, and was not acknowledged within 30 s or queued for too long. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it is in the history and nobody has acknowledged it yet; members with history will still get it."""
     acked_by: Required[int]
     """Number of neighbours that have acknowledged it, except those that refuse it."""
     reason: str | None

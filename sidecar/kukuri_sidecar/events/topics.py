@@ -60,7 +60,7 @@ class NeighborUpEvent(Event, tag="topic.neighbor_up"):
         Role,
         Meta(
             description="`member`: it has the topic's key, or the topic is public. `keeper`: it cannot read "
-            "or write. `unknown`: either, as it runs an older version. Trust only `member` with a secret."
+            "or write. `unknown`: it has not shown which it is. Trust only `member` with a secret."
         ),
     ] = "member"
 
@@ -250,8 +250,7 @@ class TopicPublishedEvent(Event, tag="topic.published"):
         Literal["acked", "refused", "expired", "failed", "stored"],
         Meta(
             description="`acked`: a neighbour has taken it as valid; the event waits briefly for a second "
-            "one. A Rust node or an early sidecar of version 0.1.0 can only show that it has received the "
-            "bytes. `refused`: "
+            "one. A Rust node can only show that it has received the bytes. `refused`: "
             "most neighbours that got it reject it, see `reason`. `expired`: gone from the history "
             "unacknowledged; or it was never in it, and was not acknowledged within 30 s or queued for too "
             "long. `failed`: it was "

@@ -421,7 +421,7 @@ async def topic_retract(call: Call, params: TopicRetractParams) -> TopicRetractR
     """Delete a stored message for everybody. This needs no connection, and is safe to repeat.
 
     The text is erased here before the answer. Members and keepers with `history` erase it as soon as they
-    hear of the retraction, and their hosts get `topic.retracted`. Sidecars of version 0.1.0 keep it.
+    hear of the retraction, and their hosts get `topic.retracted`.
 
     In a group, a person's other devices and admins can take a message back too. The edits that `topic.edit`
     has made go with it.

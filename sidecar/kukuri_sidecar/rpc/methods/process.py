@@ -124,8 +124,8 @@ class InitializeResult(Result):
     warnings: Annotated[
         list[str],
         Meta(
-            description="Problems that did not prevent the start, such as an unknown key in a configuration "
-            "file; English sentences."
+            description="Problems that did not prevent the start, such as a damaged file in the "
+            "profile; English sentences."
         ),
     ]
     restored_topics: Annotated[
