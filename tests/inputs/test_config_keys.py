@@ -1,8 +1,6 @@
 """Unknown configuration keys are refused wherever they stand, so a typo never brings the public defaults."""
 
 import json
-import re
-import subprocess
 from contextlib import closing
 from pathlib import Path
 
@@ -15,7 +13,7 @@ from kukuri_sidecar.node.config.sources import from_environment
 from kukuri_sidecar.node.storage.profile import Profile
 from lab.net import needs_lab
 from peers.capture import captured
-from peers.sidecar import LOOPBACK, ROOT, Json, RpcError, sidecar
+from peers.sidecar import LOOPBACK, Json, RpcError, sidecar
 
 UNKNOWN = [
     *(
@@ -77,14 +75,6 @@ def test_two_names_of_one_field_must_agree() -> None:
     assert from_environment({upper: "off", lower: "0"}).values == {"enable_dht": False}
     with pytest.raises(InvalidConfig, match=f"{upper}.*{lower} gives enable_dht another value"):
         from_environment({upper: "on", lower: "0"})
-
-
-def test_every_variable_that_we_document_or_ship_is_allowed() -> None:
-    search = ["git", "grep", "-Ih", "KUKURI_SIDECAR_", "--", ":!tests", ":!CHANGELOG.md"]
-    names = set(
-        re.findall(r"KUKURI_SIDECAR_\w+", subprocess.check_output(search, cwd=ROOT, encoding="utf-8"))
-    )
-    assert len(from_environment(dict.fromkeys(names, "")).locations) == len(names) - 1 > 0
 
 
 def test_a_misspelt_key_in_a_request_is_refused_with_the_right_name() -> None:

@@ -1,6 +1,8 @@
 from __future__ import annotations
 
 import json
+import re
+import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Annotated, Any, get_args, get_origin
@@ -17,6 +19,7 @@ from kukuri_sidecar.node.config.file import ConfigFile
 from kukuri_sidecar.node.config.layers import MAX_SHOWN_CHARS, Effective, Layer, fields_of_file, resolve
 from kukuri_sidecar.node.config.meaning import parse_bind
 from kukuri_sidecar.node.config.sources import ENV_PREFIX, from_environment, from_file
+from peers.sidecar import ROOT
 
 PEER = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8"
 FIELDS = leaves()
@@ -318,6 +321,14 @@ def test_a_bind_address_may_leave_the_port_to_the_system(text: str) -> None:
 
 
 # --- the environment ----------------------------------------------------------------------------------------
+
+
+def test_every_variable_that_we_document_or_ship_is_allowed() -> None:
+    search = ["git", "grep", "-Ih", "KUKURI_SIDECAR_", "--", ":!tests", ":!CHANGELOG.md"]
+    names = set(
+        re.findall(r"KUKURI_SIDECAR_\w+", subprocess.check_output(search, cwd=ROOT, encoding="utf-8"))
+    )
+    assert len(from_environment(dict.fromkeys(names, "")).locations) == len(names) - 1 > 0
 
 
 def test_variables_become_a_layer() -> None:
