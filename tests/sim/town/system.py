@@ -50,9 +50,9 @@ OURS = Program("kukuri_sidecar")
 
 
 @cache
-def released_program(commit=released.SIXTH):
-    """Load a release and the aioquic that it insists on under other names, so that they run beside ours."""
-    folder, suffix = released.folder_of(commit), f"_{commit[:7]}"
+def released_program():
+    """Load the last release and the aioquic that it insists on under other names, so that they run beside ours."""
+    folder, suffix = released.folder_of(), f"_{released.LAST[:7]}"
     parents = {"kukuri_sidecar": folder / "sidecar"}
     if library := released.other_versions(folder).get("aioquic"):
         parents["aioquic"] = library
