@@ -116,7 +116,7 @@ test: ##* the tests that need no Rust, without the long ones
 test-long: CHOSEN = not interop and not slow and (long or hypothesis)
 test-long: ## [PART=1/2]: what test-all adds to make test, and the property tests with all their examples
 test-all: CHOSEN = not interop and not slow
-test-all: ## [WORKERS=6] [ARGS=tests/sim]: make test with all repetitions, long simulations, ways to install and released sidecars
+test-all: ## [WORKERS=6] [ARGS=tests/sim]: make test with all repetitions, long simulations, ways to install and the last release
 FOR_TESTS := $(BINARY) $(DHT_JS) $(if $(ARGS),,.cache/compiled) .cache/iroh-wheels/.ready .cache/debian/.ready
 test-long test-all $(if $(ARGS),test): $(CAN_LINT)
 test-long test-all $(if $(ARGS),test): FOR_TESTS += .cache/installers/.ready $(YJS) $(JS_TOOLS)
@@ -163,7 +163,7 @@ quick: $(CAN_TEST) ##* most tests in a few minutes: those that need no frozen pr
 	$(PY) -m pytest -q -n 4 --dist worksteal -m "not (interop or slow or long or alone or e2e or node)" \
 		$(addprefix --ignore=tests/,$(NOT_QUICK)) $(ARGS)
 
-released: $(CAN_TEST) ## unpack and set up the released commits in .cache/released, for comparisons
+released: $(CAN_TEST) ## unpack and set up the last release in .cache/released, for comparisons
 	@PYTHONPATH=tests $(PY) -m peers.released
 
 ##@ Checks and docs

@@ -11,15 +11,15 @@ BUDGETED_BUILD := $(if $(filter --binary --binary=% --source --from,$(ARGS)),,$(
 bench-rpc: $(CAN_TEST) $(BINARY) ## [ARGS=--anchor]: start-up, memory, round trips and exit times of the frozen binary beside their targets
 	$(PY) tests/bench/rpc.py $(BINARY) $(ARGS)
 
-bench-setup: $(CAN_TEST) ## [ARGS="--only HEAD"]: from a clone and an empty home to the terminal app's first message, beside 0.3.0 (needs the package index)
+bench-setup: $(CAN_TEST) ## [ARGS="--only HEAD"]: from a clone and an empty home to the terminal app's first message, beside the last release (needs the package index)
 	@build/need.sh node npm
 	PYTHONPATH=sidecar:tests $(PY) -m bench.first_message $(ARGS)
 
 bench-feed: $(BINARY) ## [ARGS="5000 5"]: messages a second that a Node host can publish, and another can hear
 	@node tests/bench/feed.mjs $(BINARY) $(ARGS)
 
-bench-windows: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: 20,000 stored messages into a page in Chromium, beside a frozen window, a Node host and 0.3.0
-	PYTHONPATH=sidecar:tests $(PY) -m bench.frozen_window $(ARGS)
+bench-windows: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: 20,000 stored messages into a page in Chromium, beside a frozen window and a Node host
+	@node tests/bench/frozen_window.mjs $(ARGS)
 
 bench-burst: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS="2000 5"]: how late the post after a burst shows in Chromium with reactions and reply counts, beside a plain list
 	@build/need.sh node chromium
@@ -35,7 +35,7 @@ bench-signed: $(CAN_TEST) $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),,
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/signed.py $(ARGS)
 
-bench-stored: $(CAN_TEST) ## [ARGS="--only times"]: 1,000 messages a second into a full history: times and instructions beside 0.4.0 and 0.3.0 (7 minutes; needs valgrind)
+bench-stored: $(CAN_TEST) ## [ARGS="--only times"]: 1,000 messages a second into a full history: times and instructions beside the last release (7 minutes; needs valgrind)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/stored.py $(ARGS)
 
 ##@ Benchmarks of groups and keepers
@@ -66,7 +66,7 @@ bench-requests: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/asking.py $(ARGS)
 
 ##@ Benchmarks of groups and keepers
-bench-account: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--groups 50"]: linking and removing a device of an account, with friends and a keeper on 0.5.0
+bench-account: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--groups 50"]: linking and removing a device of an account, with friends and a keeper on the last release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/account.py $(ARGS)
 
 bench-sixty: $(CAN_TEST) $(BUDGETED_BUILD) ## [ARGS="--sizes small --only start search --without-release"]: 60 groups after three years: start, first screen, search, backup and memory, beside the last release
@@ -88,7 +88,7 @@ bench-check: $(CAN_PLOT) $(BUDGETED_BUILD) ## [ARGS="--only start hub --out FILE
 bench-peaks: $(CAN_TEST) $(BUDGETED_BUILD) ## [ARGS="--only history connected --binary FILE --release"]: only the peaks of memory of bench-check, with an https relay
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/peaks.py --binary $(BUDGETED) $(ARGS)
 
-bench-released: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 9 --only hub"]: start, memory, idle, stream and hub in turns with the released commit
+bench-released: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 9 --only hub"]: start, memory, idle, stream and hub in turns with the last release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/beside_release.py $(ARGS)
 
 bench-growth: $(CAN_PLOT) $(BINARY) ## [ARGS=--accept]: what twice as many messages, topics, peers and DHT nodes cost, four times in a row
@@ -101,7 +101,7 @@ bench-idle: $(CAN_TEST) $(BINARY) ## [ARGS="--minutes 2"]: CPU, wake-ups and mem
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py $(ARGS)
 
 ##@ Benchmarks of history and state
-bench-disk: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only bytes slow rooms --source"]: bytes written, writes to a slow disk and in many rooms, beside 0.3.0
+bench-disk: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only bytes slow rooms --source"]: bytes written, writes to a slow disk and in many rooms, beside the last release
 	@build/need.sh cc
 	PYTHONPATH=sidecar:tests $(PY) -m bench.disk_writes $(ARGS)
 
@@ -129,14 +129,14 @@ bench-queries: $(CAN_TEST) $(BINARY) ## [ARGS="--messages 100000 --only answers"
 bench-state: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--keys 10000 --only newcomer far"]: shared state of 10,000 and 100,000 keys: writes, reads, memory, a newcomer beside Hyperbee
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/state.py $(ARGS)
 
-bench-import: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--room group --only view"]: imported keys through the Node client: the first view beside 0.3.0, a newcomer beside Hyperbee
+bench-import: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--room group --only view"]: imported keys through the Node client: the first view, a newcomer beside Hyperbee
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/state_import.py $(ARGS)
 
-bench-client-state: $(CAN_TEST) $(BINARY) ## [ARGS="--seconds 5"]: state writes and watches through the Node client, beside 0.3.0
+bench-client-state: $(CAN_TEST) $(BINARY) ## [ARGS="--seconds 5"]: state writes and watches through the Node client, beside the last release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/client_state.py $(ARGS)
 
 bench-tables: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: CPU time to load rows into TinyBase, and for one change, beside the last release
-	@release=$$(PYTHONPATH=tests $(PY) -m peers.released --frozen --last) && eval "node tests/bench/tables.mjs $$release $(ARGS)"
+	@release=$$(PYTHONPATH=tests $(PY) -m peers.released --frozen) && eval "node tests/bench/tables.mjs $$release $(ARGS)"
 
 tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/package-lock.json | .cache/runtimes/.ready
 	cd tests/bench/hypercore && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error
@@ -165,8 +165,8 @@ bench-discovery: $(CAN_TEST) $(BINARY) ## [ARGS="--runs 30 --only dht all"]: fro
 bench-local: $(CAN_TEST) $(BINARY) ## [ARGS="--runs 30"]: how soon two machines on one network meet, and what being alone costs (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/local.py $(ARGS)
 
-day: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only meeting --source"]: a laptop's day beside earlier releases: bytes at the router, the time to meet again, bad lines (root)
+day: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only meeting --source"]: a laptop's day beside the last release: bytes at the router, the time to meet again, bad lines (root)
 	PYTHONPATH=sidecar:tests $(PY) -m bench.day $(ARGS)
 
-crowd: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--size 12 --source --no-released"]: a class of 25 joins five groups at once, beside 0.3.0 (root; 6 minutes)
+crowd: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--size 12 --source --no-released"]: a class of 25 joins five groups at once, beside the last release (root; 6 minutes)
 	PYTHONPATH=sidecar:tests $(PY) -m bench.classroom $(ARGS)

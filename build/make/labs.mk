@@ -23,7 +23,7 @@ dumbpipe: $(CAN_TEST) $(DUMBPIPE) ## streams to and from the real dumbpipe, in n
 loss: $(CAN_TEST) ## [ARGS="--seeds 3"]: delivery times over lossy paths and shares of a full queue, beside Reno and Cubic
 	PYTHONPATH=sidecar:tests $(PY) -m sim.loss_report $(ARGS)
 
-sweep: $(CAN_TEST) ## [ARGS="--first 0 --lines 60 -v"]: a transfer beside a chat on random lines, beside 0.5.0, 0.6.0 and Cubic
+sweep: $(CAN_TEST) ## [ARGS="--first 0 --lines 60 -v"]: a transfer beside a chat on random lines, beside the last release and Cubic
 	PYTHONPATH=sidecar:tests $(PY) -m sim.sweep $(ARGS)
 
 MEET := 500 or merge or only_who_knows_the_secret or another_secret
@@ -95,7 +95,7 @@ sim-delivery: $(CAN_TEST) ## [SEEDS=1000] [ARGS="--seed 7 -v"]: is the delivery 
 disk-faults: $(CAN_TEST) ## [SEEDS=30] [ARGS="--seed 7"]: does every answered write outlast kills, a full disk and failing writes?
 	DISK_SEEDS=$(or $(SEEDS),30) $(PY) -m pytest -q tests/disk/test_random_faults.py $(ARGS)
 
-life: $(CAN_TEST) ## [SEEDS=20] [ARGS="--seed 7 --released e5cf3de5"] [ARGS="--removals --old 0.3"] [ARGS=--files|--queries|--private]: is a room the same room through joins, leaves, kills, restarts and jumps of the clock?
+life: $(CAN_TEST) ## [SEEDS=20] [ARGS="--seed 7"] [ARGS="--removals --old 0.3"] [ARGS=--files|--queries|--private]: is a room the same room through joins, leaves, kills, restarts and jumps of the clock?
 	@build/need.sh node
 	PYTHONPATH=sidecar:tests:packages/python $(PY) -m life.report --seeds $(or $(SEEDS),20) $(ARGS)
 

@@ -1,7 +1,7 @@
 """`make bench-account`: one link brings a person's groups to a new device, and one call removes it again.
 
-All are real processes on loopback. The two friends and the account's keeper run 0.5.0. Fails if a goal is
-missed.
+All are real processes on loopback. The two friends and the account's keeper run the last release. Fails if a
+goal is missed.
 """
 
 import argparse
@@ -65,7 +65,7 @@ def main():
     parser.add_argument("--groups", type=int, default=20)
     parser.add_argument("--source", action="store_true", help="run from the sources, not the frozen program")
     options = parser.parse_args()
-    ours, old = command(frozen=not options.source), released.command(commit=released.SEVENTH)
+    ours, old = command(frozen=not options.source), released.command()
     PROFILES.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=PROFILES) as folder, ExitStack() as stack:
         hosts = [stack.enter_context(Host(Program(line, b""))) for line in (ours, ours, old, old, old)]

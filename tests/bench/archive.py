@@ -30,7 +30,6 @@ from host import cpu_seconds, memory, peak_rss_mb
 from rows import Row, median, quantile
 
 from kukuri_sidecar.wire.hashes import message_id
-from peers import released
 from peers.sidecar import ROOT, Sidecar, sidecar
 
 STORED, NEWCOMER, TOPICS, PER_TOPIC = 1_000_000, 100_000, 64, 10_000
@@ -51,15 +50,14 @@ class Bench:
 
     @asynccontextmanager
     async def _member(
-        self, stores: dict[int, int], lacks: Lacks = "none", side: Side = HERE, commit: str | None = None
+        self, stores: dict[int, int], lacks: Lacks = "none", side: Side = HERE
     ) -> AsyncIterator[Sidecar]:
         """Start a sidecar on a profile with so many messages in each topic."""
         with tempfile.TemporaryDirectory(dir=CACHE) as folder:
             for topic, count in stores.items():
                 put_store(Path(folder), topic, count, lacks)
             os.sync()  # The sidecar's first write would otherwise wait for the copies.
-            line = released.command(self._frozen, commit) if commit else None
-            async with sidecar(frozen=self._frozen, prefix=side.prefix, line=line) as host:
+            async with sidecar(frozen=self._frozen, prefix=side.prefix) as host:
                 await host.call("initialize", api_version=1, data_dir=folder, config=side.config)
                 await host.call("events.subscribe", types=["topic.neighbor_up"])
                 host.info = await host.call("node.info")
@@ -132,11 +130,11 @@ class Bench:
             took_s = time.time() - up_ms / 1000
             return [goal_row("A newcomer's newest 50 of 1,000,000, from the connection", took_s, 0.3, "s", 2)]
 
-    async def _ours(self, round_trip_ms: int, commit: str | None = None) -> Fetch:
+    async def _ours(self, round_trip_ms: int) -> Fetch:
         with apart(round_trip_ms) as (there, here):
             async with (
-                self._member({0: self._newcomer}, side=there, commit=commit) as provider,
-                self._member({}, side=here, commit=commit) as newcomer,
+                self._member({0: self._newcomer}, side=there) as provider,
+                self._member({}, side=here) as newcomer,
             ):
                 await _join(provider)
                 pids = newcomer.process.pid, provider.process.pid
@@ -165,14 +163,12 @@ class Bench:
         ]
 
     async def newcomer(self) -> list[Row]:
-        """Let a newcomer fetch a whole topic, then Hypercore a log of the same length, and then 0.3.0."""
+        """Let a newcomer fetch a whole topic, and then Hypercore a log of the same length."""
         self._near = ours = await self._ours(0)
         theirs = self._theirs(0)
-        older = await self._ours(0, released.FIFTH)
         cpu = [f"{one.newcomer_cpu_s:.1f} + {one.provider_cpu_s:.1f} s" for one in (ours, theirs)]
         return [
             time_row("A newcomer's 100,000: time (Hypercore)", ours, theirs, 0.8),
-            time_row("The same beside 0.3.0", ours, older),
             Row(
                 "CPU time of newcomer + provider (Hypercore)",
                 f"{cpu[0]} ({cpu[1]})",

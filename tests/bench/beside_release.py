@@ -1,4 +1,4 @@
-"""`make bench-released`: this checkout and the released commit, measured in turns. Linux.
+"""`make bench-released`: this checkout and the last release, measured in turns. Linux.
 
     python tests/bench/beside_release.py [--turns N] [--only start stream]
 

@@ -1,4 +1,4 @@
-"""Two sidecars that know only a topic's name, behind routers, beside the released sidecar. Linux, root.
+"""Two sidecars that know only a topic's name, behind routers, beside the last release. Linux, root.
 
     make nat ARGS="--parts names apart"
 
@@ -54,9 +54,9 @@ class Outcome:
 class Pairs:
     """Starts sidecars one at a time, so that the imports of many do not slow down those that are timed."""
 
-    def __init__(self, net: Lab, commit: str = released.FIRST) -> None:
+    def __init__(self, net: Lab) -> None:
         self._net = net
-        self._lines = {"ours": command(), "released": released.command(commit=commit)}
+        self._lines = {"ours": command(), "released": released.command()}
         self._starting = anyio.Lock()
 
     @asynccontextmanager
@@ -125,7 +125,7 @@ async def names(kinds: Sequence[str]) -> list[Row]:
         internet(rtt_s=RTT_S, nodes=DHT_NODES, has_pkarr=True) as (net, config),
         anyio.create_task_group() as tasks,
     ):
-        pairs = Pairs(net, released.SIXTH)
+        pairs = Pairs(net)
         for row, column, version in product(kinds, kinds, VERSIONS):
             tasks.start_soon(cell, version, (row, column))
     rows = []

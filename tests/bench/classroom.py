@@ -1,4 +1,4 @@
-"""`make crowd`: a class joins several groups at once, beside version 0.3.0. Linux, root.
+"""`make crowd`: a class joins several groups at once, beside the last release. Linux, root.
 
 Exits with 1 if a budget is broken; the changes of neighbours are a goal. docs/performance.md has the method.
 """
@@ -21,8 +21,7 @@ from lab.net import Host, lab
 from peers import released
 from peers.sidecar import Sidecar, command, sidecar
 
-MOST_MB, MOST_S, MOST_SHARE = 3.0, 60.0, 1 / 20
-RELEASED_SHARE = 2_124 / 10_903  # of 0.4.0
+MOST_MB, MOST_S = 3.0, 60.0
 QUIET_S = 15.0  # This is longer than the pauses between a node's attempts to fill its view.
 WAIT_S = 2
 STEPS = {"topic.neighbor_up": 1, "topic.neighbor_down": -1}
@@ -123,10 +122,8 @@ def rows(ours: Lesson, old: Lesson | None) -> list[Row]:
     def calm(lesson: Lesson) -> str:
         return f"{lesson.calm_s:.0f} s" if lesson.calm_s < inf else "cut off"
 
-    goal = (
-        (f"at most {old.changes * MOST_SHARE:,.0f}", ours.changes <= old.changes * MOST_SHARE) if old else ()
-    )
-    setback = ours.changes / old.changes / RELEASED_SHARE if old else None
+    goal = (f"at most {old.changes:,}", ours.changes <= old.changes) if old else ()
+    setback = ours.changes / old.changes if old else None
     found = [
         Row("changes of neighbours", f"{ours.changes:,}", *goal, beside_release=setback),
         Row(
@@ -137,10 +134,10 @@ def rows(ours: Lesson, old: Lesson | None) -> list[Row]:
     ]
     if old:
         found += [
-            Row("0.3.0: changes of neighbours", f"{old.changes:,}"),
-            Row("0.3.0: traffic of each", f"{old.mb_each:.2f} MB"),
-            Row("0.3.0: calm after", calm(old)),
-            Row(f"0.3.0: longest group.wait of {WAIT_S} s", f"{old.longest_wait_s:.1f} s"),
+            Row(f"{released.LAST_VERSION}: changes of neighbours", f"{old.changes:,}"),
+            Row(f"{released.LAST_VERSION}: traffic of each", f"{old.mb_each:.2f} MB"),
+            Row(f"{released.LAST_VERSION}: calm after", calm(old)),
+            Row(f"{released.LAST_VERSION}: longest group.wait of {WAIT_S} s", f"{old.longest_wait_s:.1f} s"),
         ]
     return found
 
@@ -157,7 +154,7 @@ def main() -> int:
     shape = options.size, options.groups, options.limit
     ours, old = anyio.run(measure, command(frozen=not options.source), *shape), None
     if not options.no_released:
-        old = anyio.run(measure, released.command(frozen=True, commit=released.FIFTH), *shape)
+        old = anyio.run(measure, released.command(frozen=True), *shape)
     found = rows(ours, old)
     print(f"{table(found)}\n\nload {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
     return int(any(row.fails for row in found))

@@ -1,10 +1,10 @@
-"""Shared state through the Node client, beside the client and the sidecar of 0.3.0.
+"""Shared state through the Node client, beside the client and the sidecar of the last release.
 
     make bench-client-state [ARGS="--seconds 5"]
 
 As in state.py, two members with profiles share 10,000 keys of 200 bytes in a private room, and a write is
 timed from when it was due until the other member's host has it. The rows of watches are the client's own
-time. 0.3.0 has no frozen watch, so that row repeats its ordinary one.
+time.
 """
 
 from __future__ import annotations
@@ -59,9 +59,9 @@ def main() -> None:
     print(machine(), flush=True)
     ours = measure(ROOT, command(not options.sources), options.seconds)
     print(*ours, sep="\n", flush=True)
-    older = released.command(not options.sources, released.FIFTH)
-    theirs = measure(released.folder_of(released.FIFTH), older, options.seconds)
-    print(table_of({"Now": ours, "0.3.0": theirs}))
+    older = released.command(not options.sources)
+    theirs = measure(released.folder_of(), older, options.seconds)
+    print(table_of({"Now": ours, released.LAST_VERSION: theirs}))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""What writing costs beside 0.3.0: bytes on the disk, waits for a slow disk, and CPU time in many rooms.
+"""What writing costs beside the last release: bytes, waits for a slow disk, and CPU time in many rooms.
 
 One sidecar is alone in its rooms, so each answer waits for its commit. Bytes are those that Linux counts as
 sent to the disk, without the file system's journal. Linux only.
@@ -63,9 +63,7 @@ def two_a_second(line: Sequence[str], folder: Path, seconds: int) -> dict[str, f
         before = written_bytes(host)
         for _ in paced(2, seconds):
             say(host, topic)
-        return {
-            "two messages a second: kB/s (goal: 0.33 times)": (written_bytes(host) - before) / seconds / 1e3
-        }
+        return {"two messages a second: kB/s": (written_bytes(host) - before) / seconds / 1e3}
 
 
 def slow_disk(line: Sequence[str], folder: Path, seconds: int) -> dict[str, float]:
@@ -106,8 +104,8 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=16, help="about how long each program does each part")
     parser.add_argument("--source", action="store_true", help="run from the sources, not the frozen programs")
     options = parser.parse_args()
-    lines = released.command(not options.source, released.FIFTH), command(frozen=not options.source)
-    print(f"{'':58}{'0.3.0':>8}{'now':>8}{'times':>8}")
+    lines = released.command(not options.source), command(frozen=not options.source)
+    print(f"{'':58}{released.LAST_VERSION:>8}{'now':>8}{'times':>8}")
     for part in options.only:
         # The system's temporary folder may be in memory.
         with tempfile.TemporaryDirectory(dir=ROOT / ".cache") as scratch:

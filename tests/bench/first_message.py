@@ -1,4 +1,4 @@
-"""Time from a clone to the terminal app's first message, for 0.3.0 and the last commit: `make bench-setup`.
+"""`make bench-setup`: from a clone to the terminal app's first message, for HEAD and the last release.
 
 Each follows its own guide with an empty home, so pip and PyInstaller have no cache.
 """
@@ -10,15 +10,14 @@ import tempfile
 import time
 from pathlib import Path
 
+from bench.rows import MOST_SETBACK
 from install.projects import EmptyProject
 from install.terminal_app import BLOCK
 from packages.install_on_windows import LOOPBACK
-from peers.released import FIFTH
+from peers.released import LAST, LAST_VERSION
 from peers.sidecar import ROOT
 
-MAX_RATIO = 0.5
-# In a commit without the guide, the terminal app is the tutorial.
-PAGES = ("docs/guides/terminal-app.md", "docs/tutorial.md")
+PAGE = "docs/guides/terminal-app.md"
 # These would lead to caches outside the home, or pass on the settings of our own make.
 NOT_INHERITED = ("XDG_", "PIP_CACHE", "PYINSTALLER_", "MAKE", "MFLAGS", "PYTHONPATH", "KUKURI_")
 
@@ -32,8 +31,7 @@ def measure(commit: str, folder: Path) -> float:
     project.env = {name: value for name, value in os.environ.items() if not name.startswith(NOT_INHERITED)}
     project.env |= own | LOOPBACK | {"KUKURI_SIDECAR_ENABLE_DHT": "false"}
     project.run(f"git clone '{ROOT}' ../kukuri-sidecar && git -C ../kukuri-sidecar checkout {commit}")
-    page = next(path for name in PAGES if (path := folder / "kukuri-sidecar" / name).exists())
-    blocks = BLOCK.findall(page.read_text("utf-8"))
+    blocks = BLOCK.findall((folder / "kukuri-sidecar" / PAGE).read_text("utf-8"))
     commands, app = (code for _, _, code in blocks[:2])
 
     print(commit[:8], flush=True)
@@ -57,14 +55,14 @@ def main() -> bool:
     only = parser.parse_args().only
     times_s = []
     # Ours goes first, so that a package index that has warmed up helps the release.
-    for commit in [only] if only else ["HEAD", FIFTH]:
+    for commit in [only] if only else ["HEAD", LAST]:
         with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
             times_s.append(measure(commit, Path(folder)))
     if only:
         return True
     ratio = times_s[0] / times_s[1]
-    print(f"{ratio:.2f} times as long as 0.3.0; the budget is {MAX_RATIO}")
-    return ratio <= MAX_RATIO
+    print(f"{ratio:.2f} times as long as {LAST_VERSION}; the budget is {MOST_SETBACK}")
+    return ratio <= MOST_SETBACK
 
 
 if __name__ == "__main__":

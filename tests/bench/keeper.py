@@ -237,7 +237,7 @@ async def new_groups(keeper, users, makers, idle, show):
 
 async def measure(tasks, keeper, groups, arguments, show):
     count = len(groups) // GROUPS_PER_USER
-    program = released_program(released.EIGHTH) if arguments.released else OURS
+    program = released_program() if arguments.released else OURS
     with closing(Profile.open(keeper.profile)) as profile:
         keeper_id = identity.choose(None, profile)[0].endpoint_id
     address = f"{keeper_id.hex()}@127.0.0.1:{keeper.port}"
@@ -283,10 +283,8 @@ async def measure(tasks, keeper, groups, arguments, show):
     def stopped():
         show("  stop", f"{keeper.stop_s:.1f} s, exit code {keeper.code}", "exit code 0", keeper.code == 0)
 
-    last = released.command(commit=released.LAST)
-    compile_dir(
-        released.folder_of(released.LAST) / "sidecar", quiet=1
-    )  # Or its one start would include that.
+    last = released.command()
+    compile_dir(released.folder_of() / "sidecar", quiet=1)  # Or its one start would include that.
     users = [await offline(number) for number in range(count)]
     await keeper.write(users)
     async with keeper.running():
@@ -349,7 +347,7 @@ async def run(count, arguments):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--users", type=int, nargs="+", default=[100, 1_000])
-    parser.add_argument("--released", action="store_true", help="the users run 0.6.0")
+    parser.add_argument("--released", action="store_true", help="the users run the last release")
     parser.add_argument("--no-costs", action="store_true", help="leave out messages, arrivals and new groups")
     parser.add_argument("--idle-s", type=float, default=IDLE_S, help="shorter windows are noisy")
     parser.add_argument("--calm-s", type=float, default=CALM_S, help="the wait before idle CPU is measured")

@@ -38,7 +38,7 @@ def main() -> int:
     if not binary.is_file():
         parser.error(f"there is no program at {binary}")
     if arguments.release:
-        name, binary = released.LAST_VERSION, released.binary(released.LAST, builds.is_shipped(binary))
+        name, binary = released.LAST_VERSION, released.binary(builds.is_shipped(binary))
     print(machine(), builds.described(binary), sep="\n", flush=True)
     fails = False
     for row in chain(

@@ -23,7 +23,7 @@ from peers.sidecar import RpcError, node
 PATIENCE_S, DOWN_S, SAY_S = 75.0, 5.0, 0.25
 SETTLE_S = 80.0  # By then a node has left the relay that is not its home.
 CASES = ("dies", "dies-without-discovery", "restarts", "hangs", "hangs-without-discovery")
-VERSIONS = {"ours": node, released.LAST_VERSION: lambda **more: released.node(commit=released.LAST, **more)}
+VERSIONS = {"ours": node, released.LAST_VERSION: released.node}
 
 
 @asynccontextmanager

@@ -135,8 +135,8 @@ def _pair(name: str, program: Sequence[str], profiles: Path, relay: Relay | None
 
 def _release_like(program: Sequence[str]) -> Sequence[str]:
     if len(program) > 1:
-        return released.command(commit=released.LAST)
-    return [str(released.binary(released.LAST, is_shipped(Path(program[0]))))]
+        return released.command()
+    return [str(released.binary(is_shipped(Path(program[0]))))]
 
 
 def _unbroken(name: str, program: Sequence[str], seconds: float) -> Run:

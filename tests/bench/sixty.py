@@ -2,7 +2,7 @@
 
     make bench-sixty [ARGS="--sizes small --only start search --without-release"]
 
-The last release is built in the same way as ours, and so is 0.7.0, which sets the budget of the first screen.
+The last release is built in the same way as ours.
 A row has the CPU seconds since the start, and the peak memory. The sidecar of a filled profile is connected
 to an https relay. Linux.
 """
@@ -36,7 +36,6 @@ from peers.launcher import from_source
 
 MOST_MB = 100
 MOST_START, MOST_NEARLY_EMPTY_START = 3.5, 2.0  # times the CPU time of an empty profile
-MOST_SCREEN = 2 / 3  # of the CPU time of 0.7.0, on the large profile
 RELAY_PORT = 8443  # the same in each run, as the indexed profiles are kept
 PLAIN_USES = {
     "search": sixty_uses.search,
@@ -57,9 +56,8 @@ PARTS = ("empty", *USES, *GROWTH)
 def measure(
     versions: Sequence[Version], sizes: Sequence[str], parts: Collection[str], turns: int
 ) -> Iterator[Row]:
-    """Yield the rows of the first version. A second one is the last release, and a third is 0.7.0."""
-    with _isolated(versions) as isolated:
-        versions, older = isolated[:2], isolated[2:]
+    """Yield the rows of the first version. A second one is the last release."""
+    with _isolated(versions) as versions:
         alone = [one.without_relay() for one in versions]
         empty = []
         if {"empty", "start"} & set(parts):
@@ -74,12 +72,6 @@ def measure(
             for use in (one for one in USES if one in parts):
                 results = [_use(use, one, filled(size), turns) for one in versions]
                 yield from _rows(size, results, empty)
-                for one in older if (size, use) == ("large", "start") else ():
-                    screens = (
-                        each["first screen"] for each in (results[0], _use(use, one, filled(size), turns))
-                    )
-                    name = f"{size}: first screen / {one.name}"
-                    yield _ratio_row(name, ["CPU"], [_cpu_ratio(*screens)], MOST_SCREEN)
         for name, work, most in (GROWTH[one] for one in GROWTH if one in parts):
             pairs = [work(one) for one in alone]
             texts = [f"{early:.1f}, {late:.1f} ms" for early, late in pairs]
@@ -181,12 +173,12 @@ def _from_sources(name: str, checkout: Path) -> Version:
     return Version(name, command, checkout / "sidecar")
 
 
-def _release(name: str, commit: str, like: Path | None) -> Version:
-    """Return a release that is frozen like a program, or without one from its sources."""
+def _release(like: Path | None) -> Version:
+    """Return the last release, frozen like a program, or without one from its sources."""
     if like is None:
-        return _from_sources(name, released.folder_of(commit))
-    binary = released.binary(commit, builds.is_shipped(like))
-    return Version(name, [str(binary)], binary.parent)
+        return _from_sources(released.LAST_VERSION, released.folder_of())
+    binary = released.binary(builds.is_shipped(like))
+    return Version(released.LAST_VERSION, [str(binary)], binary.parent)
 
 
 def main() -> int:
@@ -204,11 +196,9 @@ def main() -> int:
     binary = arguments.binary and arguments.binary.resolve()
     versions = [Version("frozen", [str(binary)], binary.parent) if binary else _from_sources("ours", ROOT)]
     if not arguments.without_release:
-        versions.append(_release(released.LAST_VERSION, released.LAST, binary))
-        if "large" in arguments.sizes and "start" in arguments.only:
-            versions.append(_release("0.7.0", released.NINTH, binary))
+        versions.append(_release(binary))
     print(machine(), builds.described(binary) if binary else "from source", sep="\n")
-    print(Row("", _beside([one.name for one in versions[:2]]), "goal"), flush=True)
+    print(Row("", _beside([one.name for one in versions]), "goal"), flush=True)
     fails = False
     for row in measure(versions, arguments.sizes, arguments.only, arguments.turns):
         print(row, flush=True)

@@ -1,8 +1,8 @@
-"""Imported keys through the Node client: the first view beside 0.3.0, and a newcomer beside Hyperbee.
+"""Imported keys through the Node client: the first view, and a newcomer beside Hyperbee.
 
     make bench-import [ARGS="--room group --only view"]
 
-0.3.0 runs only with a tenth of the keys, as it takes minutes for all. The first run fills a Hyperbee.
+The first run fills a Hyperbee.
 """
 
 from __future__ import annotations
@@ -19,19 +19,16 @@ from archive_messages import CACHE, PAYLOAD_BYTES
 from compare import machine
 from rows import Row
 
-from peers import released
 from peers.sidecar import ROOT, command
 
 PARTS = ("view", "newcomer")
 
 
-def run_app(
-    root: Path, program: Sequence[str], count: int, kind: str, *, has_newcomer: bool = False
-) -> dict[str, float]:
-    """Return the seconds of each step, with the client below ``root``."""
+def run_app(program: Sequence[str], count: int, kind: str, *, has_newcomer: bool = False) -> dict[str, float]:
+    """Return the seconds of each step."""
     with tempfile.TemporaryDirectory(dir=CACHE) as folder:
         options = {
-            "client": (root / "packages/node/client.mjs").as_uri(),
+            "client": (ROOT / "packages/node/client.mjs").as_uri(),
             "command": program,
             "folder": folder,
             "count": count,
@@ -58,14 +55,11 @@ def main() -> None:
     CACHE.mkdir(parents=True, exist_ok=True)
     program, many, few = command(not options.sources), options.keys, options.keys // 10
     print(f"A {options.room} room; {machine()}", flush=True)
-    large = run_app(ROOT, program, many, options.room, has_newcomer="newcomer" in options.only)
+    large = run_app(program, many, options.room, has_newcomer="newcomer" in options.only)
     print(Row(f"Importing {many:,} keys", f"{large['import']:.2f} s"), flush=True)
     if "view" in options.only:
-        small = run_app(ROOT, program, few, options.room)
-        old = run_app(
-            released.folder_of(released.FIFTH), released.command(commit=released.FIFTH), few, options.room
-        )
-        _show(f"First view of {few:,} keys (0.3.0)", small["view"], old["view"], 0.1)
+        small = run_app(program, few, options.room)
+        print(Row(f"First view of {few:,} keys", f"{small['view']:.2f} s"), flush=True)
         _show(f"First view of {many:,} keys ({few:,})", large["view"], small["view"], 10)
     if "newcomer" in options.only:
         with tempfile.TemporaryDirectory(dir=CACHE) as folder:

@@ -1,8 +1,8 @@
-"""`make bench-stored`: 1,000 signed messages a second into a full default history, beside 0.4.0 and 0.3.0.
+"""`make bench-stored`: 1,000 signed messages a second into a full history, beside the last release.
 
-    make bench-stored [ARGS="--only times --turns 5 --beside 0.7.0"]
+    make bench-stored [ARGS="--only times --turns 5"]
 
-All run from their sources. `times` lets them take turns. `instructions` counts those of both sidecars with
+Both run from their sources. `times` lets them take turns. `instructions` counts those of both sidecars with
 valgrind, on clocks that are slowed down to match; the kernel's are not among them. Linux.
 """
 
@@ -29,8 +29,7 @@ from peers import released
 from peers.launcher import from_source
 
 SLOW_CLOCK = ROOT / "tests/peers/slow_clock.py"
-COMMITS = {"0.3.0": released.FIFTH, "0.4.0": released.SIXTH, "0.7.0": released.NINTH}
-MOST_COST = {"0.4.0": 0.8, "0.7.0": 1.05}
+LAST, MOST_COST = released.LAST_VERSION, 1.05
 JOIN = {"mode": "signed", "history": {}}
 
 
@@ -85,11 +84,11 @@ def sources(name: str) -> list[str]:
     """Return the prefix of a command that selects a version's sources."""
     if name == "ours":
         return ["env", f"PYTHONPATH={ROOT / 'sidecar'}"]
-    return list(released.command(commit=COMMITS[name])[:2])
+    return list(released.command()[:2])
 
 
 def times(profiles: Path, options: argparse.Namespace) -> Iterator[Row]:
-    runs: dict[str, list[Run]] = {"ours": [], options.beside: [], "0.3.0": []}
+    runs: dict[str, list[Run]] = {"ours": [], LAST: []}
     for turn in range(options.turns):
         for name in list(runs)[:: (1, -1)[turn % 2]]:
             program, *arguments = *sources(name), *from_source()
@@ -105,18 +104,14 @@ def times(profiles: Path, options: argparse.Namespace) -> Iterator[Row]:
         ("CPU us/message", lambda run: sum(run.cpu_us)),
     ):
         each = {name: [figure(run) for run in own] for name, own in runs.items()}
-        last, older = (
-            median(a / b for a, b in zip(each["ours"], each[name], strict=True))
-            for name in (options.beside, "0.3.0")
-        )
+        ratio = median(a / b for a, b in zip(each["ours"], each[LAST], strict=True))
         yield Row(what, ", ".join(f"{name} {median(own):.4g}" for name, own in each.items()))
-        value = f"{older:.2f} of 0.3.0, {last:.2f} of {options.beside}"
-        yield Row(f"{what}: ratio", value, "goal: <= 1 of 0.3.0", older <= 1, beside_release=last)
+        yield Row(f"{what}: ratio", f"{ratio:.2f} of {LAST}", "goal: <= 1", ratio <= 1, beside_release=ratio)
 
 
 def instructions(profiles: Path, options: argparse.Namespace) -> Iterator[Row]:
     totals = {}
-    for name in ("ours", options.beside):
+    for name in ("ours", LAST):
         valgrind = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--callgrind-out-file=/dev/null"]
         program, *arguments = *sources(name), *valgrind, from_source()[0], str(SLOW_CLOCK), str(options.slow)
         pair = CountedPair(Path(program), HERE, *arguments, join=JOIN, profiles=profiles)
@@ -128,9 +123,9 @@ def instructions(profiles: Path, options: argparse.Namespace) -> Iterator[Row]:
         totals[name] = sender + receiver
         yield Row(f"{name}: instructions a message", f"{totals[name]:,.0f} = {sender:,.0f} + {receiver:,.0f}")
         yield Row(f"{name}: median on the slow clock, ms", f"{run.p50_ms / options.slow:.1f}")
-    ratio, most = totals["ours"] / totals[options.beside], MOST_COST[options.beside]
-    what = f"instructions beside {options.beside}"
-    yield Row(what, f"{ratio:.2f}", f"goal: <= {most}", ratio <= most, beside_release=ratio)
+    ratio = totals["ours"] / totals[LAST]
+    what = f"instructions beside {LAST}"
+    yield Row(what, f"{ratio:.2f}", f"goal: <= {MOST_COST}", ratio <= MOST_COST, beside_release=ratio)
 
 
 PARTS = {"times": times, "instructions": instructions}
@@ -139,7 +134,6 @@ PARTS = {"times": times, "instructions": instructions}
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
-    parser.add_argument("--beside", choices=MOST_COST, default="0.4.0", help="the release to compare with")
     parser.add_argument("--turns", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=15, help="of each version in each turn")
     parser.add_argument("--slow", type=int, default=60, help="the factor by which clocks run slow")

@@ -12,13 +12,11 @@ from kukuri_sidecar.node.storage.database import Database
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.history.limits import MAX_BYTES, HistoryLimits
 from node.history.stores import add, inline_writer, new_store
-from peers import released
 
 pytestmark = pytest.mark.anyio
 
 
-@pytest.mark.long
-async def test_additions_pass_a_hanging_flush_and_a_release_reads_them_after_a_kill(disk):
+async def test_additions_pass_a_hanging_flush_and_outlast_a_kill(disk):
     async with disk.node() as ada:
         topic = await room(ada, remember=False)
         await comes_true(lambda: is_flushed(disk.path), "checkpoint")
@@ -31,10 +29,11 @@ async def test_additions_pass_a_hanging_flush_and_a_release_reads_them_after_a_k
         await say(ada, topic, b"two")
         await put(ada, topic, c=b"3")
         await kill(ada)
-    async with released.node(commit=released.FIFTH, data_dir=str(disk.path)) as old:
-        await say(old, await room(old), b"three")
-        assert await texts(old, topic) == sorted([b"one", b"two", b"three"])
-        assert await entries(old, topic) == {"a": b"1", "b": b"2", "c": b"3"}
+    disk.flush_ms = 0
+    async with disk.node() as ada:
+        await say(ada, await room(ada), b"three")
+        assert await texts(ada, topic) == sorted([b"one", b"two", b"three"])
+        assert await entries(ada, topic) == {"a": b"1", "b": b"2", "c": b"3"}
     check_files(disk.path)
 
 

@@ -14,7 +14,6 @@ from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.blob_request import encode_blob_ticket
 from kukuri_sidecar.wire.ids import BlobHash, EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
-from peers import released
 from peers.sidecar import RpcError, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
@@ -203,25 +202,3 @@ async def test_a_member_that_is_no_neighbour_proves_itself_when_it_is_named(trio
         added = await add(author, topic_id=topic)
         await are_neighbors(topic, reader, stranger)
         await stranger.call("blob.get", ticket=added["ticket"], topic_id=topic)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("shown_by", ["message", "presence", "ticket"])
-async def test_released_members_are_asked_and_served_but_released_keepers_are_not(trio, shown_by):
-    ours, options = trio[0], {"presence": {}} if shown_by == "presence" else {}
-    async with released.node(commit=released.THIRD) as old, released.node(commit=released.THIRD) as keeper:
-        topic = (await ours.call("topic.join", key_hex=os.urandom(32).hex(), **options))["topic_id"]
-        for host, role, more in ((keeper, "keeper", {}), (old, "member", options)):
-            await host.call(
-                "topic.join", **await ours.call("topic.invite", topic_id=topic, role=role), **more
-            )
-            await are_neighbors(topic, ours, host)
-        theirs, mine = await add(old, topic_id=topic), await add(ours, topic_id=topic)
-        if shown_by == "message":
-            await old.publish(topic, theirs["ticket"].encode())
-            await ours.wait_messages(topic, 1)
-        named = {"ticket": theirs["ticket"]} if shown_by == "ticket" else {"hash": theirs["hash"]}
-        await ours.call("blob.get", **named, peers=[keeper.address], topic_id=topic)
-        await refused(ours, "unknown_blob", "blob.get", hash="ab" * 32, topic_id=topic)
-        assert not await was_asked(keeper)
-        await old.call("blob.get", ticket=mine["ticket"], topic_id=topic)

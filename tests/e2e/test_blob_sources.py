@@ -9,7 +9,6 @@ import pytest
 from e2e.hosts import health_of, meet, new_topic, nodes, refusal, refused
 from e2e.test_blobs import add, b64, states
 from kits.blob_kit import content, hash_of
-from peers import released
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio
@@ -131,25 +130,6 @@ async def test_a_full_store_warns_spares_paths_and_is_freed_by_leaving(pair, tmp
         await small.call("blob.remove", hash="ab" * 32)
         await refusal(small, "unknown_blob", waiting)
         assert (await small.call("blob.get", ticket=later["ticket"]))["served"]
-
-
-@pytest.mark.long
-async def test_a_released_sidecar_uses_our_store_and_we_take_it_back(pair, tmp_path):
-    reader, profile, public = pair[1], str(tmp_path / "profile"), new_topic()
-    async with node(data_dir=profile) as host:
-        private = (await host.call("topic.join", key_hex=KEY))["topic_id"]
-        await host.join(public)
-        secret = await add(host, tmp_path / "secret", 40_000, topic_id=private, copy=True)
-        shown = await add(host, tmp_path / "shown", 40_000, topic_id=public)
-    async with released.node(commit=released.THIRD, data_dir=profile) as old:
-        assert await states(old) == ["complete"] * 2
-        await reader.call("blob.get", hash=shown["hash"], peers=[old.address])
-        await refused(reader, "unknown_blob", "blob.get", hash=secret["hash"], peers=[old.address])
-        await old.call("topic.join", key_hex=KEY)
-        await old.call("blob.add", data_b64=b64(b"older"), topic_id=private)
-    async with node(data_dir=profile) as host:
-        assert [*await rows(host, topic_id=public)] == [shown["hash"]]
-        assert await host.call("blob.clear", topic_id=private) == {"removed": 2}
 
 
 @pytest.mark.skipif(sys.platform == "linux", reason="Linux has no mark for downloads")

@@ -9,9 +9,8 @@ import pytest
 from blake3 import blake3
 
 from e2e.hosts import refused
-from e2e.test_blobs import b64, names, states
+from e2e.test_blobs import b64, names
 from kits.blob_kit import content, false_provider, tree
-from peers import released
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio
@@ -25,34 +24,6 @@ KEY = "5a" * 32
 
 def mode(path):
     return stat.S_IMODE(path.stat().st_mode)
-
-
-@posix_only
-@pytest.mark.long
-async def test_a_released_store_opens_whole_and_loses_only_its_garbage(tmp_path):
-    profile, store = str(tmp_path), tmp_path / "blobs"
-    async with node() as provider, released.node(commit=released.THIRD, data_dir=profile) as old:
-        hashes = []
-        for size in (10, 11, 16_385, 70_000, 100_000, 131_072):
-            added = await provider.call("blob.add", data_b64=b64(content(size)))
-            hashes.append((await old.call("blob.get", ticket=added["ticket"]))["hash"])
-    for crashed in hashes[1:5]:
-        (store / f"{crashed}.json").unlink()
-    ours = [name for name in names(store) if name[:64] not in hashes[1:5]]
-    (store / "0123456789abcdef.new").write_bytes(b"half a record")
-    for name in FOREIGN:
-        (store / name).write_bytes(bytes(64))
-        (store / name).chmod(0o644)
-    (tmp_path / "target").write_bytes(b"linked")
-    links = [f"{blake3(b'linked').hexdigest()}.data", "fedcba9876543210.new"]
-    for name in links:
-        (store / name).symlink_to(tmp_path / "target")
-    async with node(data_dir=profile) as host, node() as getter:
-        assert await states(host) == ["complete"] * 2
-        await getter.call("blob.get", hash=hashes[5], peers=[host.address])
-    assert names(store) == sorted(ours + FOREIGN + links)
-    assert {mode(store / name) for name in ours} == {0o600}
-    assert {mode(store / name) for name in FOREIGN} == {0o644}
 
 
 @pytest.mark.parametrize("method", ["blob.add", "blob.get"])

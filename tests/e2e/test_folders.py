@@ -18,7 +18,6 @@ from kukuri_sidecar.wire.bao import GROUP_BYTES, LAST_CHUNK
 from kukuri_sidecar.wire.blob_request import SIZE_ONLY, UNAVAILABLE, Get, encode_get
 from kukuri_sidecar.wire.collection import MAX_HASHES_BYTES, MAX_NAMES_BYTES
 from kukuri_sidecar.wire.ids import BlobHash
-from peers import released
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio
@@ -313,19 +312,3 @@ async def test_only_members_get_a_private_folder_or_its_files(tmp_path):
 
         await member.call("topic.leave", topic_id=topic, remove_blobs=True)
         assert await rows(member, "hash") == []
-
-
-@pytest.mark.long
-async def test_a_released_sidecar_leaves_folders_alone(tmp_path):
-    profile, source = str(tmp_path / "profile"), write_folder(tmp_path / "d", FILES)
-    async with node(data_dir=profile) as host:
-        topic = (await host.call("topic.join", key_hex="5a" * 32))["topic_id"]
-        added = await host.call("blob.add", path=str(source), topic_id=topic, copy=True)
-    before = read_folder(tmp_path / "profile" / "blobs")
-    async with released.node(commit=released.THIRD, data_dir=profile) as old, node() as outsider:
-        assert await rows(old, "hash") == []
-        await refused(outsider, "unknown_blob", "blob.get", hash=added["hash"], peers=[old.address])
-        await refused(old, "invalid_params", "blob.get", ticket=added["ticket"])
-    assert read_folder(tmp_path / "profile" / "blobs") == before
-    async with node(data_dir=profile) as host:
-        assert await rows(host, "state", "public") == [("complete", False)]

@@ -1,7 +1,6 @@
 """Rooms of different people share one pool."""
 
 from contextlib import AsyncExitStack
-from functools import partial
 
 import anyio
 import pytest
@@ -9,7 +8,6 @@ import pytest
 from e2e.groups import bring, create, invite, reads, say
 from e2e.hosts import are_neighbors, health_of, meet, new_topic, nodes, topic_info
 from lab.net import lab, needs_lab
-from peers import released
 from peers.sidecar import node
 from sim.devices import b64
 
@@ -23,19 +21,17 @@ async def passes_a_file(topic, giver, taker):
 
 
 @pytest.mark.parametrize(
-    ("groups", "people", "config", "commit"),
+    ("groups", "people", "config"),
     [
-        pytest.param(3, 2, {"max_peers": 4}, released.FIFTH, marks=pytest.mark.long),
-        pytest.param(12, 5, {}, None, marks=pytest.mark.slow),
-        pytest.param(12, 5, {}, released.FIFTH, marks=pytest.mark.slow),
+        pytest.param(3, 2, {"max_peers": 4}, marks=pytest.mark.long),
+        pytest.param(12, 5, {}, marks=pytest.mark.slow),
     ],
 )
-async def test_every_group_admits_her_and_carries_messages_and_files(groups, people, config, commit):
-    start = partial(released.node, commit=commit) if commit else node
+async def test_every_group_admits_her_and_carries_messages_and_files(groups, people, config):
     async with AsyncExitStack() as stack:
         ada, rooms = await stack.enter_async_context(node(config=config)), {}
         for _ in range(groups):
-            members = [await stack.enter_async_context(start()) for _ in range(people)]
+            members = [await stack.enter_async_context(node()) for _ in range(people)]
             rooms[topic := await create(members[0])] = members
             for newcomer in (*members[1:], ada):
                 await bring(members[0], topic, newcomer)

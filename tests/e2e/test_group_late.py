@@ -12,7 +12,6 @@ from e2e.hosts import refused, until
 from e2e.signed_calls import node_ahead
 from e2e.test_restart import killed
 from kukuri_sidecar.node.groups.late import GATHER_S
-from peers import released
 from peers.sidecar import node
 from sim.devices import b64
 
@@ -67,7 +66,7 @@ async def test_what_a_removed_member_deletes_with_her_clock_set_back_is_brought_
 
 
 @pytest.mark.long
-async def test_kept_values_outlast_a_kill_and_the_last_release_but_not_30_days(tmp_path):
+async def test_kept_values_outlast_a_kill_but_not_30_days(tmp_path):
     values = {f"key{at}": b"precious" * 400 for at in range(70)}
     async with killed(tmp_path) as ada, node() as dan, node_ahead(DAY_S) as eve:
         topic = await create(ada)
@@ -85,8 +84,8 @@ async def test_kept_values_outlast_a_kill_and_the_last_release_but_not_30_days(t
         return any(content in path.read_bytes() for path in tmp_path.glob("state-*"))
 
     assert not on_disk(b"precious")
-    async with released.node(commit=released.FOURTH, data_dir=str(tmp_path)) as old:
-        await put(old, topic, title=b"new")
+    async with node(data_dir=str(tmp_path)) as ada:
+        await put(ada, topic, title=b"new")
     async with node(data_dir=str(tmp_path)) as ada:
         result = await ada.call("group.revert", topic_id=topic, endpoint_id=eve.endpoint_id)
         assert result == {"restored": 70, "skipped": 1}

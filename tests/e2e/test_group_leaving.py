@@ -4,7 +4,6 @@ import pytest
 
 from e2e.groups import bring, create, entries, invite, lists, pause, put, reads, say, texts
 from e2e.hosts import meet, new_topic
-from peers import released
 from peers.sidecar import node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
@@ -23,9 +22,9 @@ async def write_much(host, topic):
     return said, values
 
 
-@pytest.mark.parametrize("how", ["connected", "connecting", "removing itself", "to 0.2.0", "no group"])
+@pytest.mark.parametrize("how", ["connected", "connecting", "removing itself", "no group"])
 async def test_all_that_was_written_has_arrived_when_leaving_is_answered(how):
-    async with released.node(commit=released.FOURTH) if how == "to 0.2.0" else node() as ada, node() as ben:
+    async with node() as ada, node() as ben:
         if how == "no group":
             await meet(
                 topic := new_topic(), ada, ben, mode="signed", history={}, state={}, max_message_bytes=65_536

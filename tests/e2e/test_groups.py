@@ -24,8 +24,7 @@ from e2e.groups import (
 )
 from e2e.hosts import holds, refused, topic_info, until
 from e2e.test_restart import killed
-from peers import released
-from peers.sidecar import ROOT, RpcError, node
+from peers.sidecar import ROOT, node
 from sim.devices import b64
 
 pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
@@ -174,27 +173,3 @@ async def test_a_group_of_format_version_1_opens_whole(tmp_path):
         assert await roles(ben, topic) == {ada.endpoint_id: "owner", ben.endpoint_id: "member"}
         assert await texts(ben, topic) == [b"after", b"before"]
         await shows(ben, topic, milk=b"1")
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("commit", released.WITHOUT_GROUPS)
-async def test_a_released_sidecar_joins_nothing_and_deletes_nothing(tmp_path, commit):
-    async with node(data_dir=str(tmp_path)) as ada:
-        topic = await create(ada)
-        invitation = await invite(ada, topic)
-        file = await kept_files.share(ada, topic, kept_files.PICTURE)
-        await put(ada, topic, milk=b"1")
-    async with released.node(commit=commit, data_dir=str(tmp_path)) as old:
-        for param in ("invitation", "topic"):
-            with pytest.raises(RpcError, match="invalid_params"):
-                await old.call("topic.join", **{param: invitation})
-        assert (await old.call("topic.list"))["topics"] == []
-        await old.call("topic.join", topic="lobby", remember=True)
-        if commit == released.THIRD:
-            await old.call("topic.join", topic="staff", password="five words and some more", remember=True)
-            await old.call("blob.list")
-    async with node(data_dir=str(tmp_path)) as ada, node() as ben:
-        await enter(ben, invitation, ada.address)
-        assert len(await texts(ben, topic)) == 1
-        await shows(ben, topic, milk=b"1")
-        assert await kept_files.fetch(ben, topic, file) == kept_files.PICTURE

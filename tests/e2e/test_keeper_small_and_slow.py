@@ -5,7 +5,6 @@ import os
 import shutil
 import subprocess
 from contextlib import closing, suppress
-from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 from random import Random
@@ -21,7 +20,6 @@ from e2e.test_keeper import ENV, hand_over, keeper, line  # noqa: F401
 from e2e.test_kept_files_faults import appears
 from e2e.test_private_topics import invite, join
 from kukuri_sidecar.wire.room_files import SEALED_PIECE_BYTES
-from peers import released
 from peers.sidecar import DEADLINE_S, LOOPBACK, command, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
@@ -29,7 +27,6 @@ pytestmark = [pytest.mark.anyio, pytest.mark.long]
 VIDEO, SLOW, FAST = Random(1).randbytes(3_000_000), capped(150_000), capped(100_000_000)
 BEGUN_BYTES = 3 * SEALED_PIECE_BYTES
 both_kinds = pytest.mark.parametrize("room", [PRIVATE, PUBLIC], ids=["private", "public"])
-old_node = partial(released.node, commit=released.FOURTH)
 
 
 async def share_video(host, topic, tmp_path, *, as_folder=False):
@@ -59,37 +56,30 @@ def flip(path):
     path.write_bytes(data)
 
 
-@pytest.mark.parametrize("case", ["file", "folder", "old members", "old keeper"])
-async def test_uploads_and_downloads_resume_or_with_a_released_peer_begin_again(tmp_path, case):
-    member, blind = (old_node if case == one else node for one in ("old members", "old keeper"))
-    resumes, target = "old" not in case, tmp_path / "copy"
+@pytest.mark.parametrize("case", ["file", "folder"])
+async def test_uploads_and_downloads_resume(tmp_path, case):
+    target = tmp_path / "copy"
     ada_at, box_at = ({"data_dir": str(tmp_path / name)} for name in ("ada", "box"))
-    async with blind(**box_at, config=SLOW) as box:
-        async with member(**ada_at, config=SLOW) as ada:
+    async with node(**box_at, config=SLOW) as box:
+        async with node(**ada_at, config=SLOW) as ada:
             topic = await groups.create(ada)
             await groups.bring(ada, topic, box, "keeper", mirror={})
             file = await share_video(ada, topic, tmp_path, as_folder=case == "folder")
-            stored = (await begun(tmp_path / "box", 0 if case == "old keeper" else BEGUN_BYTES)).with_suffix(
-                ""
-            )
+            stored = (await begun(tmp_path / "box", BEGUN_BYTES)).with_suffix("")
         await appears(stored.parent, "*.new", is_there=False)
-        if resumes:
-            flip(stored.with_suffix(".part"))
+        flip(stored.with_suffix(".part"))
         params = {"topic_id": topic, "ticket": file["ticket"], "path": str(target), "wait": True}
-        async with member(**ada_at) as ada:
+        async with node(**ada_at) as ada:
             await join(ada, topic_id=topic, bootstrap=[box.address])
             assert await kept(ada, topic, file) == "kept"
             assert list(stored.parent.iterdir()) == [stored]
-            if resumes:
-                flip(stored)
-            await ada.call("blob.remove", hash=file["hash"])
-            if case != "old members":
-                await ada.send("blob.get", **params)
-                await begun(tmp_path / "ada")
-        if resumes:
             flip(stored)
+            await ada.call("blob.remove", hash=file["hash"])
+            await ada.send("blob.get", **params)
+            await begun(tmp_path / "ada")
+        flip(stored)
         await box.call("config.set", patch=FAST)
-        async with member(**ada_at) as ada:
+        async with node(**ada_at) as ada:
             await join(ada, topic_id=topic, bootstrap=[box.address])
             await ada.call("blob.get", **params)
     assert (target / "video" if case == "folder" else target).read_bytes() == VIDEO

@@ -4,11 +4,10 @@ import os
 
 import pytest
 
-from e2e.hosts import are_neighbors, refusal, until
-from e2e.kept_files import PICTURE, PRIVATE, add, becomes, cached, fetch, kept, naming, share
+from e2e.hosts import refusal, until
+from e2e.kept_files import PICTURE, PRIVATE, add, cached, fetch, kept, naming, share
 from e2e.test_blobs import capped
 from e2e.test_private_topics import invite, join
-from peers import released
 from peers.sidecar import node
 from sim.devices import b64
 
@@ -119,23 +118,3 @@ async def test_a_keeper_that_becomes_a_member_mirrors_in_place_of_its_sealed_fil
             await join(ben, invitation=await invite(ada, topic), mirror={})
             await cached(ben, file)
             assert not sealed(tmp_path)
-
-
-@pytest.mark.long
-async def test_a_released_member_notices_no_keeper_of_files_and_fetches_from_a_member():
-    async with node() as ada, node() as blind, released.node(commit=released.THIRD) as old:
-        room = {"key_hex": PRIVATE["key_hex"], "history": {}}
-        topic = await join(ada, **room)
-        await join(blind, invitation=await invite(ada, topic, "keeper"), mirror={})
-        await join(old, **room, bootstrap=[ada.address, blind.address])
-        await are_neighbors(topic, ada, old)
-        await are_neighbors(topic, blind, old)
-        ours = await share(ada, topic, PICTURE)
-        assert await kept(ada, topic, ours) == "kept"
-        assert await fetch(old, topic, ours) == PICTURE
-        theirs = await share(old, topic, PICTURE[::-1])
-        await becomes(ada, topic, theirs, "wanted")
-        assert await fetch(ada, topic, theirs) == PICTURE[::-1]
-        assert await kept(ada, topic, theirs) == "kept"
-        assert not [one for one in old.events if one["type"] == "topic.neighbor_down"]
-        assert not (await old.call("log.get", level="warning"))["lines"]

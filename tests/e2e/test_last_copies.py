@@ -8,10 +8,9 @@ from pathlib import Path
 import pytest
 
 from e2e.groups import bring, create, put
-from e2e.hosts import refused, until
-from e2e.kept_files import absent, add, becomes, fetch, kept, listed, naming, save_over, share, trashes
+from e2e.hosts import refused
+from e2e.kept_files import absent, add, becomes, fetch, kept, naming, save_over, share, trashes
 from kits.folder_kit import read_folder, write_folder
-from peers import released
 from peers.sidecar import node
 from sim.devices import b64
 
@@ -20,11 +19,9 @@ pytestmark = pytest.mark.anyio
 SMALL = {"limits": {"blob_store_bytes": 16_000}}
 
 
-@pytest.mark.parametrize("keeper_is", ["ours", pytest.param("0.4.0", marks=pytest.mark.long)])
 @pytest.mark.virtual
-async def test_a_keeper_serves_the_last_photos_of_an_album_of_180(keeper_is):
-    start = node() if keeper_is == "ours" else released.node(commit=released.SIXTH)
-    async with node() as ada, start as keeper:
+async def test_a_keeper_serves_the_last_photos_of_an_album_of_180():
+    async with node() as ada, node() as keeper:
         topic = await create(ada)
         await bring(ada, topic, keeper, "keeper", mirror={})
         photos = {content: await add(ada, topic, content) for content in (b"in a value", b"in a message")}
@@ -42,25 +39,6 @@ async def test_a_keeper_serves_the_last_photos_of_an_album_of_180(keeper_is):
         await put(ada, topic, album=naming(others[:5]))
         for one in photos.values():
             await becomes(ada, topic, one, "unknown")
-
-
-@pytest.mark.long
-async def test_a_mirror_takes_back_what_the_last_release_has_trashed(tmp_path):
-    async def is_offered():
-        return photo["hash"] in await listed(mirror)
-
-    async with node() as ada:
-        topic = await create(ada)
-        async with released.node(commit=released.SIXTH, data_dir=str(tmp_path)) as mirror:
-            await bring(ada, topic, mirror, mirror={}, remember=True)
-            await put(ada, topic, photo=naming(photo := await add(ada, topic, b"photo")))
-            await until(is_offered, "a mirrored photo")
-            await put(ada, topic, album=naming([*absent(photo, 128), photo]), photo=None)
-            await trashes(mirror, 5)
-            for number in range(1_100):  # The latest writes are read again anyway.
-                await put(mirror, topic, other=b"%d" % number)
-    async with node(data_dir=str(tmp_path)) as mirror:
-        await until(is_offered, "a photo that is back")
 
 
 async def test_saving_what_a_fetch_has_returned_spoils_no_stored_file(tmp_path):
@@ -86,17 +64,6 @@ async def test_saving_what_a_fetch_has_returned_spoils_no_stored_file(tmp_path):
         for one in (file, folder):
             await ada.call("blob.remove", hash=one["hash"])
         assert not copies.exists()
-
-
-@pytest.mark.long
-async def test_a_link_that_the_last_release_has_handed_out_is_cut(tmp_path):
-    async with released.node(commit=released.SIXTH, data_dir=str(tmp_path)) as ada:
-        file = await add(ada, None, b"a contract")
-        link = Path((await ada.call("blob.get", hash=file["hash"], extension="docx"))["path"])
-    async with node(data_dir=str(tmp_path)) as ada:
-        await listed(ada)
-        save_over(link)
-        assert await fetch(ada, None, file, timeout_ms=100) == b"a contract"
 
 
 @pytest.mark.virtual

@@ -8,7 +8,6 @@ import pytest
 from e2e.groups import bring, create, entries, put, reads, say, shows, texts
 from e2e.hosts import until
 from kits.freed_files import SMALL, given_up, keeps_only
-from peers import released
 from peers.sidecar import RpcError, named, node
 from sim.devices import b64
 
@@ -81,39 +80,6 @@ async def test_a_row_that_cannot_be_opened_may_name_any_file(tmp_path):
         source.replace(target)
         async with node(**profile) as ada:
             await keeps_only(ada, file)
-
-
-@pytest.mark.long
-async def test_a_reference_that_was_locked_when_first_scanned_keeps_its_file(tmp_path):
-    profile, identity = {"config": SMALL, "data_dir": named(tmp_path / "ada")}, tmp_path / "ada/identity.json"
-    async with released.node(commit=released.FIFTH, **profile) as ada:
-        topic = await create(ada)
-        await ada.call("topic.join", topic_id=topic, free_files=True)
-        file = await given_up(ada, topic)
-        await say(ada, topic, file["ticket"].encode() + b"v")  # 0.3.0 overlooks a ticket before a letter.
-    identity.replace(tmp_path / "aside")
-    async with node(**profile) as ada:
-        await keeps_only(ada, file)
-    (tmp_path / "aside").replace(identity)
-    async with node(**profile) as ada:
-        await keeps_only(ada, file)
-
-
-@pytest.mark.long
-async def test_a_state_that_the_last_release_has_emptied_comes_back(tmp_path):
-    folder = tmp_path / "ada"
-    async with node(data_dir=named(folder)) as ada:
-        topic = await garden(ada)
-    (folder / "identity.json").replace(tmp_path / "aside")
-    async with released.node(commit=released.FIFTH, data_dir=named(folder)) as ada:
-        # The read starts the repair. 0.3.0 may never answer one that comes during it.
-        with pytest.raises(RpcError, match="being repaired"):
-            await entries(ada, topic)
-        assert (await ada.wait("state.changed"))["entries"] == []
-        assert await entries(ada, topic) == {}
-    (tmp_path / "aside").replace(folder / "identity.json")
-    async with node(data_dir=named(folder)) as ada:
-        await shows(ada, topic, **VALUES)
 
 
 @pytest.mark.long

@@ -6,7 +6,6 @@ import anyio
 import pytest
 
 from e2e.hosts import close_stdin, meet, new_topic, nodes, refused, until
-from peers import released
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio
@@ -90,41 +89,6 @@ async def test_presence_is_for_those_who_ask():
         assert not [event for host in (ada, ben) for event in host.events if event["type"] == "topic.member"]
         await ben.join(topic, **named("Ben"))
         await lists(ben, topic, ["x" * 245])
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("commit", released.WITHOUT_ROOMS)
-async def test_the_host_of_a_released_sidecar_sees_nothing_of_it(commit):
-    topic = new_topic()
-    async with nodes(2) as (ada, ben), released.node(commit=commit) as old:
-        await ada.join(topic, **named("Ada"))
-        await old.join(topic, ada.address, mode="auto")
-        await ada.wait("topic.neighbor_up", endpoint_id=old.endpoint_id)
-        await ben.join(topic, ada.address, old.address, **named("Ben"))
-        await lists(ada, topic, ["Ben"])
-        await ada.publish(topic, b"hello")
-        assert await old.wait_messages(topic, 1) == [b"hello"]
-        assert not [event for event in old.events if event["type"] == "topic.invalid"]
-
-
-@pytest.mark.long
-async def test_members_of_the_release_with_rooms_and_ours_list_each_other_until_one_crashes():
-    topic = new_topic()
-    async with nodes(2) as (ada, ben), released.node(commit=released.THIRD) as old:
-        await ada.join(topic, **named("Ada"))
-        await ben.join(topic, ada.address, **named("Ben"))
-        await lists(ada, topic, ["Ben"])
-        await old.join(topic, ada.address, **named("Old"))
-        for host, names in ((ada, ["Ben", "Old"]), (ben, ["Ada", "Old"]), (old, ["Ada", "Ben"])):
-            await lists(host, topic, names)
-        await anyio.sleep(35)  # longer than a short life
-        ben.process.kill()
-        for host in (ada, old):
-            await host.wait("topic.member", 60, endpoint_id=ben.endpoint_id, change="timed_out")
-        old.process.kill()
-        await ada.wait("topic.member", 60, endpoint_id=old.endpoint_id, change="timed_out")
-        assert changes(old, ada) == ["joined"]
-        assert changes(old, ben) == changes(ada, ben) == changes(ada, old) == ["joined", "timed_out"]
 
 
 @pytest.mark.long

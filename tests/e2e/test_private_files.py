@@ -10,14 +10,13 @@ import anyio
 import pytest
 
 from disk.kit import peak_mb
-from e2e.groups import bring, create, synced
+from e2e.groups import bring, create
 from e2e.hosts import refused, until
-from e2e.kept_files import add, erases, fetch, kept, listed, naming, plain_in, share, share_private
+from e2e.kept_files import add, erases, fetch, listed, naming, plain_in, share, share_private
 from e2e.private_messages import person, stores, whisper
 from kits.blob_kit import hash_of, random_file
 from kukuri_sidecar.wire.private_files import PIECE_BYTES, split_ticket
 from life.key_search import open_file
-from peers import released
 from peers.sidecar import named, node
 from sim.devices import b64
 
@@ -203,31 +202,6 @@ async def test_the_next_start_erases_what_a_crash_has_left_of_a_plain_copy(tmp_p
         path.write_bytes(content)
     async with node(data_dir=named(profile)):
         await erases(tmp_path, content)
-
-
-@pytest.mark.long
-async def test_a_keeper_of_the_last_release_carries_it_and_such_a_receiver_reads_it_after_upgrading(tmp_path):
-    content, profile = os.urandom(300_000), {"data_dir": named(tmp_path / "ben")}
-    async with released.node(commit=released.SIXTH, data_dir=named(tmp_path / "keeper")) as keeper:
-        async with node() as ada:
-            topic = await create(ada)
-            await bring(ada, topic, keeper, "keeper", mirror={})
-            async with released.node(commit=released.SIXTH, **profile) as ben:
-                to_ben = (await bring(ada, topic, ben, remember=True, free_files=True))["person"]
-                file = await share_private(ada, topic, to_ben, content)
-                await stores(ben, topic, 1)
-                (message,) = (await ben.call("topic.history", topic_id=topic, with_person=True))["messages"]
-                assert [*json.loads(b64decode(message["payload_b64"]))] == ["privateFile"]
-                await refused(ben, "invalid_params", "blob.get", topic_id=topic, ticket=file["ticket"])
-                await refused(
-                    ben, "invalid_params", "blob.add", topic_id=topic, for_person=to_ben, data_b64=""
-                )
-            assert await kept(ada, topic, file) == "kept"
-        async with node(**profile) as ben:
-            await ben.call("topic.join", topic_id=topic, bootstrap=[keeper.address])
-            await synced(ben, topic)
-            assert await fetch(ben, topic, file, wait=True) == content
-    assert not plain_in(tmp_path / "keeper", content)
 
 
 @pytest.mark.slow

@@ -9,7 +9,6 @@ from e2e.groups import bring, create, enter, invite, lists, pause, reads, say, s
 from e2e.hosts import refused, until
 from e2e.private_messages import has_private, person, stores, whisper
 from kukuri_sidecar.node.groups.handover import MESSAGE_SECRETS
-from peers import released
 from peers.sidecar import named, node
 from sim.devices import b64
 
@@ -241,8 +240,8 @@ async def test_an_owner_with_an_old_backup_is_told_to_catch_up(tmp_path, is_caug
 
 
 @pytest.mark.long
-async def test_a_handover_of_several_messages_passes_a_keeper_of_0_3_0():
-    async with node() as ben, released.node(commit=released.FIFTH) as keeper, node() as phone:
+async def test_a_handover_of_several_messages_passes_a_keeper():
+    async with node() as ben, node() as keeper, node() as phone:
         topic, texts = await create(ben), [b"%d" % number for number in range(MESSAGE_SECRETS + 1)]
         to_ben = await person(ben, topic)
         for text in texts:

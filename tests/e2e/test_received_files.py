@@ -10,7 +10,6 @@ import pytest
 from e2e.hosts import close_stdin, nodes, refused
 from kits.blob_kit import content
 from kits.folder_kit import blobs_of, collection_provider, read_folder, write_folder
-from peers import released
 from peers.sidecar import command, named, node, sidecar
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
@@ -119,8 +118,8 @@ async def test_a_copy_has_a_safe_extension_and_goes_with_its_blob(tmp_path):
         assert not alias.parent.exists()
         await stored(host, "jpg")
     (alias.parent / "mine.jpg").touch()
-    async with released.node(commit=released.THIRD, data_dir=str(tmp_path)) as old:
-        await old.call("blob.remove", hash=alias.stem)
+    for path in (tmp_path / "blobs").glob(f"{alias.stem}.*"):  # The copy is left without its blob.
+        path.unlink()
     async with node(data_dir=str(tmp_path)) as host, node() as ephemeral:
         await host.call("blob.list")
         assert [*read_folder(alias.parent)] == ["mine.jpg"]

@@ -5,10 +5,9 @@ import shutil
 import pytest
 
 from compat import write_state
-from e2e.hosts import health_of, meet, new_topic, peer_info, refused, topic_info, until
+from e2e.hosts import health_of, refused, topic_info, until
 from e2e.test_private_topics import holds, invite, join
 from e2e.test_restart import killed
-from peers import released
 from peers.sidecar import ROOT, node
 from sim.devices import b64
 
@@ -117,25 +116,3 @@ async def test_a_file_of_version_1_opens_whole_and_its_writes_still_verify(tmp_p
         await has(ben, topic, "a", "b")
         entries = (await ben.call("state.list", topic_id=topic))["entries"]
         assert [entry["value_b64"] for entry in entries] == [b64(b"first"), b64(b"second")]
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("commit", released.WITHOUT_GROUPS, ids=lambda commit: commit[:7])
-async def test_a_release_notices_nothing_and_destroys_nothing(tmp_path, commit):
-    topic = new_topic()
-    async with released.node(commit=commit) as old, node(data_dir=str(tmp_path)) as ours:
-        await ours.join(topic, mode="signed", state={}, remember=True)
-        await meet(topic, old, ours, mode="signed")
-        await put(ours, topic, "a", b"no message")
-        assert not (await ours.call("topic.sync", topic_id=topic))["complete"]
-        await ours.publish(topic, b"hello")
-        assert await old.wait_messages(topic, 1) == [b"hello"]
-        assert (await peer_info(old, ours.endpoint_id))["faults"] == {}
-        assert (await topic_info(old, topic))["invalid"] == 0
-        if commit == released.THIRD:
-            assert await join(old, invitation=await invite(ours, topic)) == topic
-    async with released.node(commit=commit, data_dir=str(tmp_path)) as old:
-        await old.join(new_topic(), remember=True)
-    async with node(data_dir=str(tmp_path)) as ours:
-        await ours.join(topic, state={})
-        assert await keys(ours, topic) == ["a"]

@@ -5,7 +5,6 @@ import pytest
 from e2e.groups import bring, create, enter, entries, invite, lists, pause, put, reads, say, shows, texts
 from e2e.hosts import refused, until
 from e2e.test_backup import terminal
-from peers import released
 from peers.sidecar import named, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.e2e, pytest.mark.long]
@@ -28,7 +27,7 @@ async def stands(host, topic, standing, peer):
 
 @pytest.mark.parametrize("is_removed_first", [True, False])
 async def test_a_new_invitation_leaves_the_stolen_laptop_out(tmp_path, is_removed_first):
-    async with released.node(commit=released.FIFTH) as ada, node(data_dir=named(tmp_path / "old")) as thief:
+    async with node() as ada, node(data_dir=named(tmp_path / "old")) as thief:
         topic = await create(ada)
         await put(ada, topic, rose=b"red")
         stolen = (await bring(ada, topic, thief))["person"]
@@ -63,7 +62,7 @@ async def test_an_owner_who_is_alone_goes_on_as_a_new_device(tmp_path):
         await old.call("profile.backup", path=named(tmp_path / "backup"))
     said = await terminal("restore", tmp_path / "backup", "--data-dir", tmp_path / "new", "--new-device")
     assert "'family'" in said
-    async with node(data_dir=named(tmp_path / "new")) as ada, released.node(commit=released.FIFTH) as ben:
+    async with node(data_dir=named(tmp_path / "new")) as ada, node() as ben:
         await ada.call("group.remove", topic_id=topic, endpoint_id=old.endpoint_id, device_only=True)
         await put(ada, topic, tulip=b"white")
         await bring(ada, topic, ben)
@@ -90,7 +89,7 @@ async def test_a_restored_device_that_was_removed_is_warned(tmp_path):
 
 @pytest.mark.parametrize("new_device", [False, True])
 async def test_an_owner_who_has_left_on_her_old_computer_comes_back(tmp_path, new_device):
-    async with released.node(commit=released.FIFTH) as ben:
+    async with node() as ben:
         async with node(data_dir=named(tmp_path / "old")) as old:
             topic = await create(old)
             await bring(old, topic, ben)

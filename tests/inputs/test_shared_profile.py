@@ -8,7 +8,6 @@ from asyncio import sleep
 import anyio
 import pytest
 
-from peers import released
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command, node
 from sim.town.town import in_town
 
@@ -123,17 +122,6 @@ async def test_a_backup_has_no_mark_and_is_restored_where_a_crash_has_left_one(t
     assert MARK.encode() not in backup.read_bytes()
     async with node(data_dir=str(new)) as host:
         assert not (await host.call("shutdown")).get("storage_error")
-
-
-@pytest.mark.long
-@pytest.mark.anyio
-@pytest.mark.parametrize("commit", [released.FIRST, released.EIGHTH])
-async def test_a_release_takes_no_offence_at_the_mark_and_is_noticed(tmp_path, commit):
-    async with node(data_dir=str(tmp_path)) as ours:
-        hide_lock(tmp_path)
-        async with released.node(commit=commit, data_dir=str(tmp_path)) as old:
-            assert old.endpoint_id == ours.endpoint_id
-        assert ALARM in (await ours.call("shutdown"))["storage_error"]
 
 
 @pytest.mark.long

@@ -218,17 +218,14 @@ def test_pip_installs_one_project_on_linux_and_on_a_mac(projects: Projects) -> N
 
 
 @pytest.mark.parametrize("template", ["tauri", "python"])
-def test_a_project_of_0_8_0_is_upgraded(projects: Projects, template: str) -> None:
+def test_a_project_of_the_last_release_is_upgraded(projects: Projects, template: str) -> None:
     folder, old = projects.shell.folder / f"old {template}", small_program(projects.shell.folder, "linux")
     arguments = f"TEMPLATE={template} DIR={quote(str(folder))} FROZEN={quote(str(old))}"
-    projects.run_in(released.folder_of(released.TENTH), f"make -s new {arguments}")
+    projects.run_in(released.folder_of(), f"make -s new {arguments}")
     archives = [*folder.glob("vendor/*.tgz"), *folder.glob("vendor/*.whl")]
     script = folder / ("src-tauri/build.rs" if template == "tauri" else "requirements.txt")
     mine = "// mine\n" if template == "tauri" else "# mine\n"
     script.write_text(mine + script.read_text())
-    if template == "tauri":
-        refused = projects.run_in(folder, f"! {MAC_NODE} npm install --os=darwin --cpu=arm64 2>&1")
-        assert "EBADPLATFORM" in refused
 
     (install,) = re.findall("now run `(.+?)`", projects.vendor(folder))
     projects.run_in(folder, install)

@@ -23,7 +23,7 @@ from kukuri_client import TestNetwork
 
 from install.guides import blocks
 from install.projects import PATIENCE_S, EmptyProject
-from peers import released, stand_ins
+from peers import stand_ins
 from peers.sidecar import ROOT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh")]
@@ -123,17 +123,4 @@ def test_no_code_is_left_without_a_test(page: Path) -> None:
 @pytest.mark.parametrize(("page", "language"), CASES)
 def test_the_code_does_what_the_page_says(run: Run, page: Path, language: str) -> None:
     if error := run(page, language, program(page, language)):
-        pytest.fail(error, pytrace=False)
-
-
-@pytest.mark.long
-def test_the_released_recipes_and_the_built_in_calls_see_each_other(run: Run) -> None:
-    folder, script = released.folder_of(released.SIXTH), SCRIPTS / "released-recipes.js.in"
-    pages = [folder / f"docs/guides/{name}.md" for name in ("messages", "likes")]
-    guides = "".join(page.read_text("utf-8") for page in pages)
-    recipes = re.findall(r"^const EMOJIS .*?$|^async function .*?^}$", guides, re.MULTILINE | re.DOTALL)
-    client = (folder / "packages/node/client.mjs").as_uri()
-    release = json.dumps({"client": client, "command": released.command(commit=released.SIXTH)})
-    code = "\n".join([f"const release = {release};", *recipes, script.read_text("utf-8")])
-    if error := run(script, "js", code):
         pytest.fail(error, pytrace=False)

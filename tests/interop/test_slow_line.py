@@ -5,7 +5,6 @@ import pytest
 
 from bench.distance import apart
 from lab.net import needs_lab
-from peers import released
 from peers.peer import rust_peer
 from peers.sidecar import node
 
@@ -27,25 +26,6 @@ async def falls_silent(host):
         while (sent := (await host.call("metrics.get"))["gossip"]["bytes_out"]) != before:
             before = sent
             await anyio.sleep(2 * ROUND_TRIP_MS / 1000)
-
-
-@pytest.mark.long
-async def test_with_a_sidecar_that_echoes():
-    with apart(ROUND_TRIP_MS) as (here, there):
-        async with (
-            node(prefix=here.prefix, config=here.config) as ours,
-            released.node(commit=released.FIFTH, prefix=there.prefix, config=there.config) as old,
-        ):
-            for topic, first, second in ((OURS, ours, old), (THEIRS, old, ours)):
-                await first.join(topic)
-                await second.join(topic, first.address)
-                for host in (ours, old):
-                    await host.wait("topic.neighbor_up")
-            await falls_silent(ours)
-            await ours.publish(THEIRS, b"new")
-            await old.publish(OURS, b"old")
-            assert await old.wait_messages(THEIRS, 1) == [b"new"]
-            assert await ours.wait_messages(OURS, 1) == [b"old"]
 
 
 @pytest.mark.interop

@@ -7,7 +7,7 @@ retracted it. What the keeper once had comes from the keeper alone. No store is 
 `private_files_can_be_fetched`: the receiver gets each one that was not retracted from the keeper alone.
 `plain_copies_stay_private`: only its two people have the plain text, and nobody after its retraction.
 
-The seed decides whether the keeper and one member run 0.4.0.
+The seed decides whether the keeper and one member run the last release.
 """
 
 from __future__ import annotations
@@ -53,17 +53,13 @@ class PrivateFile:
 
 
 class FileLife:
-    """With ``commit``, all devices run that release, and there are no private files."""
-
-    def __init__(self, seed: int, folder: Path, commit: str | None = None) -> None:
+    def __init__(self, seed: int, folder: Path) -> None:
         self.seed, self.steps, self.faults, self.meetings = seed, [], {}, []
-        self._rng, self._folder, self._commit = Random(seed), folder, commit
+        self._rng, self._folder = Random(seed), folder
         self._hosts: dict[str, Sidecar] = {}
         self._files: list[File] = []
         self._private: list[PrivateFile] = []
         self._older = {who for who, is_so in (("keeper", seed % 2 == 0), ("cy", seed % 3 != 1)) if is_so}
-        if commit not in (None, released.SIXTH):  # They lack calls that some acts need.
-            self._older = {*MEMBERS}
         self._away: set[str] = set()
         self._stack = AsyncExitStack()
 
@@ -87,8 +83,7 @@ class FileLife:
             "data_dir": str(self._folder / who),
             "config": {"limits": {"blob_store_bytes": STORE_BYTES}},
         }
-        commit = self._commit or (who in self._older and released.SIXTH)
-        run = released.node(commit=commit, **options) if commit else node(**options)
+        run = (released.node if who in self._older else node)(**options)
         self._hosts[who] = await self._stack.enter_async_context(run)
         return self._hosts[who]
 
@@ -111,8 +106,8 @@ class FileLife:
         await ada.call("topic.retract", topic_id=self._topic, message_id=moderated["message_id"])
         for who in MEMBERS:  # A file that was never named stays, so the largest video never fits.
             await add(self._hosts[who], self._topic, self._rng.randbytes(2_000))
-        for _ in range(0 if self._commit else 3):
-            await self._share_private(*self._rng.sample(self._current(), 2))
+        for _ in range(3):
+            await self._share_private(*self._rng.sample(MEMBERS, 2))
 
     async def _round(self, *, has_keeper: bool) -> None:
         rng = self._rng
@@ -133,11 +128,8 @@ class FileLife:
             if fault := await back_up(self._hosts[who], self._folder / who):
                 self.faults.setdefault("backups_can_be_believed", fault)
         await anyio.sleep(REST_S)
-        for who in self._current():
+        for who in MEMBERS:
             await self._add_video(who)
-
-    def _current(self) -> list[str]:
-        return [who for who in MEMBERS if who not in self._older]
 
     async def _meet(self, away: set[str]) -> None:
         self.steps.append(f"away: {sorted(away)}")
@@ -192,8 +184,6 @@ class FileLife:
         return who if keys else None
 
     async def _edit(self, _: str, file: File) -> str | None:
-        if file.author in self._older:
-            return None
         host, blob_hash = self._hosts[file.author], file.added["hash"]
         try:
             got = await host.call(
@@ -278,7 +268,7 @@ class FileLife:
         await self._fetch(self._topic, [one for one in named if one.is_kept], "from the keeper")
         for number, file in enumerate(self._private):
             await self._judge_private(number, file)
-        for who in self._current():
+        for who in MEMBERS:
             if (await self._hosts[who].call("blob.usage"))["trash_bytes"]:
                 await self._hosts[who].call("topic.leave", topic_id=self._topic)
                 await self._add_video(who, fits=True)

@@ -21,7 +21,7 @@ function watch(room, positions = {}) {
     const follow = async () => {
       for await (const entries of room.state.watch()) view.watched = plain(entries);
     };
-    follow().catch((error) => (view.watched = String(error))); // Not every room and release has state.
+    follow().catch((error) => (view.watched = String(error))); // Not every room has state.
   }
   return { topic_id: room.id, access: room.access, note: room.note ?? null };
 }

@@ -120,7 +120,7 @@ def follow(room: Room, view: Json) -> None:
     try:
         for entries in room.state.watch():
             view["watched"] = {entry.key: entry.value for entry in entries}
-    except Exception as error:  # Not every room and release has state.
+    except Exception as error:  # Not every room has state.
         view["watched"] = repr(error)
 
 

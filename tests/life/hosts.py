@@ -9,11 +9,9 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from peers import released
 from peers.launcher import with_wrong_clock
 from peers.sidecar import DEADLINE_S, ROOT, Json
 
@@ -22,27 +20,16 @@ PROGRAMS = {"node": ["node", f"{HERE}/host.mjs"], "python": [sys.executable, f"{
 IDLE_START_S = 1.0  # An idle machine opens a node in less; the rest of a start is taken for load.
 
 
-@dataclass(frozen=True)
-class Product:
-    """The files of a sidecar and its clients: ours, or those of a release."""
-
-    root: Path = ROOT
-
-    @classmethod
-    def of(cls, commit: str | None) -> "Product":
-        return cls(released.folder_of(commit)) if commit else cls()
-
-    def command(self, clock: "Clock") -> list[str]:
-        program = with_wrong_clock(clock.file)
-        return ["env", f"PYTHONPATH={released.python_path(self.root)}", *program]
-
-
 class Clock:
     """The wall clock of all sidecars of a life. Their timers do not notice a jump, as after a sleep."""
 
     def __init__(self, file: Path) -> None:
         self.file, self._ahead_s = file, 0
         file.write_bytes(bytes(8))
+
+    def command(self) -> list[str]:
+        """Return the command that starts a sidecar on this clock."""
+        return ["env", f"PYTHONPATH={ROOT / 'sidecar'}", *with_wrong_clock(self.file)]
 
     def jump(self, days: int) -> None:
         self._ahead_s += days * 86_400
@@ -64,11 +51,11 @@ class HostError(Exception):
 class Host:
     """One application with its folder. ``ask`` runs an action of ``host.mjs`` or ``host.py``."""
 
-    def __init__(self, folder: Path, language: str, clients: Product, command: Sequence[str]) -> None:
+    def __init__(self, folder: Path, language: str, command: Sequence[str]) -> None:
         self.folder, self.log = folder, folder.with_suffix(".log")
         self.id = ""
         self.slowness = 1.0  # how much longer than on an idle machine the latest start took
-        self._program = [*PROGRAMS[language], f"{clients.root}/packages"]
+        self._program = [*PROGRAMS[language], f"{ROOT}/packages"]
         self._command = list(command)
         self._process: subprocess.Popen[bytes] | None = None
 

@@ -15,7 +15,7 @@ from random import Random
 from kukuri_client import TestNetwork
 
 from life import judge
-from life.hosts import IDLE_START_S, Clock, Host, HostError, Product
+from life.hosts import IDLE_START_S, Clock, Host, HostError
 from life.model import FOREVER, ROOMS, SECRETS, Device, Group, Person, Roster, Seat, Ticket, cast
 from life.plan import Plan, Step, access_by
 from peers.sidecar import DEADLINE_S, Json
@@ -42,29 +42,25 @@ class Outcome:
         return "\n".join([f'seed {self.seed}: make life ARGS="--seed {self.seed}"', *steps, *faults])
 
 
-def live(
-    seed: int, folder: Path, product: Product, *, is_timed: bool = False, steps: Iterable[Step] = ()
-) -> Outcome:
-    """Run a life, by default with the seed's plan.
+def live(seed: int, folder: Path, *, is_timed: bool = False) -> Outcome:
+    """Run the life of this seed.
 
     With ``is_timed``, a meeting that takes longer than ``MEET_S`` is a fault.
     """
     clock = Clock(folder / "clock")
-    with TestNetwork(product.command(clock)) as network, ExitStack() as stack:
-        life = Life(Outcome(seed), folder, product, clock, network.config, is_timed)
+    with TestNetwork(clock.command()) as network, ExitStack() as stack:
+        life = Life(Outcome(seed), folder, clock, network.config, is_timed)
         for host in life.hosts.values():
             stack.callback(host.close)
-        life.run(steps or Plan(Random(seed), life.model, is_released=product != Product()).steps())
+        life.run(Plan(Random(seed), life.model).steps())
     return life.outcome
 
 
 class Life:
-    def __init__(
-        self, outcome: Outcome, folder: Path, product: Product, clock: Clock, config: Json, is_timed: bool
-    ) -> None:
+    def __init__(self, outcome: Outcome, folder: Path, clock: Clock, config: Json, is_timed: bool) -> None:
         self.outcome, self.model = outcome, cast()
         self.hosts = {
-            name: Host(folder / name, person.language, product, product.command(clock))
+            name: Host(folder / name, person.language, clock.command())
             for name, person in self.model.people.items()
         }
         self._clock, self._config, self._is_timed = clock, config, is_timed

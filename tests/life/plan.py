@@ -31,9 +31,8 @@ def step(action: str, **args: object) -> Step:
 class Plan:
     """Reads the model after each step, so it only chooses what is possible."""
 
-    def __init__(self, rng: Random, model: Model, *, is_released: bool = False) -> None:
+    def __init__(self, rng: Random, model: Model) -> None:
         self._rng, self._model = rng, model
-        self._is_released = is_released  # That product knows no "forever", `retract`, `synced` or groups.
         self._restarts = RESTARTS
         private = rng.choice(list(SECRETS))
         # Most steps concern one room, because faults need several steps in the same.
@@ -41,7 +40,7 @@ class Plan:
         # Some lives go without these, so that a fault of theirs does not end every life early.
         self._persist_share = rng.choice([1.0, 1.0, 0.4])
         self._has_invitations_as_topics = rng.random() < 0.4
-        self._state = {"state": True} if rng.random() < 0.7 and not is_released else {}
+        self._state = {"state": True} if rng.random() < 0.7 else {}
 
     def steps(self) -> Iterator[Step]:
         rng, people, room = self._rng, self._model.people, self._rooms[0]
@@ -51,17 +50,16 @@ class Plan:
         yield step("join", who="eve", room=room, by="id", options=storing)
         yield step("join", who="eve", room="staff without password", by="name", options=storing)
         yield step("join", who="kim", room=room, by="keeper invitation", options={"history": True})
-        if not self._is_released:
-            yield step("create", who=rng.choice(["ada", "ben"]))
-            for _ in range(2):
-                yield from self._bring()
+        yield step("create", who=rng.choice(["ada", "ben"]))
+        for _ in range(2):
+            yield from self._bring()
         choices: dict[Callable[[Person], Iterator[Step]], int] = {
             self._join: 8,
             self._send: 6,
             self._write: 6 if self._state else 0,
             self._restart: 4,
             self._leave: 2,
-            self._retract: 0 if self._is_released else 3,
+            self._retract: 3,
             self._set_me: 1,
             self._jump: 1,
         }
@@ -73,8 +71,7 @@ class Plan:
         for person in people.values():
             if not person.is_online:
                 yield from self._start(person)
-        if not self._is_released:
-            yield step("catch_up")
+        yield step("catch_up")
         yield step("list_files", who=rng.choice(["ada", "ben"]))
 
     def _join(self, person: Person, room: str | None = None) -> Iterator[Step]:
@@ -105,7 +102,7 @@ class Plan:
         return found + (["id"] if room in self._model.ids else [])
 
     def _options(self) -> Json:
-        rng, forever = self._rng, [] if self._is_released else ["forever"] * 3
+        rng, forever = self._rng, ["forever"] * 3
         options = {
             "history": rng.choice([None, True, True, True, LIMITS[0], LIMITS[0], *LIMITS, *forever]),
             "remember": rng.choice([None, None, None, True, True, False]),

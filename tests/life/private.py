@@ -1,10 +1,10 @@
-"""A random life of private messages, beside two members of 0.3.0, and a member and a keeper of 0.4.0.
+"""A random life of private messages, beside three members and a keeper of the last release.
 
 - `read`: a device reads exactly those of its person that were written while it was in, were handed over or
   open by the person's key, and are not retracted. That also holds if only a release has carried them, and
   for `dan`, who is upgraded at the end while alone.
-- `quiet`: no host hears of one without asking, nor of a gap, nor, if it is upgraded, of an invalid message.
-- `warned`: a sender who is connected to the receiver is warned if, and only if, that runs 0.3.0.
+- `quiet`: no host hears of one without asking, nor of a gap or an invalid message.
+- `warned`: a sender who is connected to the receiver gets no warning.
 - `sealed`: every device stores all of them, and the keys in its profile open only those that it has read.
 """
 
@@ -32,7 +32,7 @@ SAVED_S = 1.0  # A history is promised to be on disk after this.
 @dataclass(eq=False)
 class Device:
     name: str
-    release: str | None = None
+    is_released: bool = False
     hosts: list[Sidecar] = field(default_factory=list)
     person: str | None = None  # A keeper has none.
     is_online: bool = True
@@ -40,10 +40,6 @@ class Device:
     @property
     def host(self) -> Sidecar:
         return self.hosts[-1]
-
-    @property
-    def is_old(self) -> bool:
-        return self.release == released.FIFTH
 
 
 @dataclass(eq=False)
@@ -65,8 +61,7 @@ class PrivateLife:
         self.seed, self.steps, self.faults, self.meetings, self.seen = seed, [], {}, [], Counter()
         self._rng, self._folder, self._stack = Random(seed), folder, AsyncExitStack()
         self._new = [Device(name) for name in ("ada", "ben", "cem")]
-        self._old = [Device(name, released.FIFTH) for name in ("dan", "eve")]
-        self._old += [Device(name, released.SIXTH) for name in ("fay", "keeper")]
+        self._old = [Device(name, is_released=True) for name in ("dan", "eve", "fay", "keeper")]
         self._handovers = 0
         self._devices: list[Device] = []
         self._letters: list[Letter] = []
@@ -140,7 +135,7 @@ class PrivateLife:
         await self._meet(sender, receiver)
         await self._meet(*self._devices)
         warnings = await self._write(sender, receiver)
-        if bool(warnings) != receiver.is_old:
+        if warnings:
             self.faults["warned"] = f"{sender.name} to {receiver.name}: {warnings}"
         await self._meet(*self._devices)
 
@@ -201,7 +196,7 @@ class PrivateLife:
         await self._meet(*self._devices)
         await self._meet(device)
         await device.host.process.stdin.aclose()
-        device.release = None
+        device.is_released = False
         await self._start(device)
         await self._meet(device)
 
@@ -269,7 +264,7 @@ class PrivateLife:
         if device.person and (posts := await texts(device.host, self._topic)) != sorted(self._posts):
             return f"the plain history is {posts}"
         others = sorted({one.person for one in self._devices} - {None, device.person})
-        for asked in () if device.is_old or not device.person else (True, *others):
+        for asked in () if not device.person else (True, *others):
             due = sorted(
                 (one.text, one.from_person, one.to_person)
                 for one in self._kept
@@ -287,7 +282,7 @@ class PrivateLife:
         for host in device.hosts:
             for event in host.events:
                 is_shown = event.get("message_id") in ids and event.get("payload_b64")
-                if is_shown or event["type"] in ("topic.gap", host.is_ours and "topic.invalid"):
+                if is_shown or event["type"] in ("topic.gap", "topic.invalid"):
                     self.faults["quiet"] = f"{device.name}: {event}"
 
     def _judge_profile(self, device: Device) -> None:
@@ -316,9 +311,7 @@ class PrivateLife:
         if device.hosts:
             await device.host.process.wait()
         folder = str(self._folder / device.name)
-        run = (
-            released.node(commit=device.release, data_dir=folder) if device.release else node(data_dir=folder)
-        )
+        run = (released.node if device.is_released else node)(data_dir=folder)
         device.hosts.append(await self._stack.enter_async_context(run))
         if device in self._devices:
             await self._listen(device)

@@ -16,7 +16,6 @@ import anyio
 
 from e2e.groups import enter, invite, pause, say
 from life import query_oracle as oracle
-from peers import released
 from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, node
 from sim.devices import b64
 
@@ -49,7 +48,7 @@ class QueryLife:
 
     async def live(self) -> QueryLife:
         acts = [self._write, self._retract, self._write_apart, self._evict, self._kill, self._reindex] * 2
-        acts += [self._downgrade, self._lose_index]
+        acts += [self._lose_index]
         self._rng.shuffle(acts)
         async with self._stack:
             try:
@@ -94,7 +93,7 @@ class QueryLife:
     async def _write(self, device: Device) -> None:
         for _ in range(12):
             await say(device.host, self._topic, oracle.payload(self._rng))
-        if self._has_private and device.host.is_ours:
+        if self._has_private:
             person = next(one.person for one in self._devices if one.person != device.person)
             for _ in range(4):
                 text = b64(oracle.payload(self._rng))
@@ -102,14 +101,13 @@ class QueryLife:
 
     async def _retract(self, device: Device) -> None:
         await self._write(device)
-        if self._rng.random() < 0.7 and device.host.is_ours:
+        if self._rng.random() < 0.7:
             await self._call(device, "topic.count")  # The index takes in new messages only when asked.
         own = [one for one in await self._plain(device) if one["author"] == device.host.endpoint_id]
         for message in Random(self._rng.random()).sample(own[:10], 3):
             await self._call(device, "topic.retract", message_id=message["message_id"])
             self._retracted.add(message["message_id"])
-        if device.host.is_ours:
-            await self._check(device, message)
+        await self._check(device, message)
 
     async def _write_apart(self, device: Device) -> None:
         """What `d1` writes here arrives after the newer messages of the device."""
@@ -145,25 +143,6 @@ class QueryLife:
             await self._retract(device)
             self.steps.append(f"{device.name} indexes {index}")
             await self._call(device, "topic.join", index=index)
-
-    async def _downgrade(self, device: Device) -> None:
-        await self._start(device, is_old=True)
-        for message in (await self._plain(device))[::-1]:  # One that the index already has.
-            if message["author"] == device.host.endpoint_id:
-                await self._take_back_old(device, message)
-                break
-        await self._connect(self._devices)
-        for one in (self._devices[1], device):
-            await self._retract(one)
-        await self._start(device)
-
-    async def _take_back_old(self, device: Device, message: Json) -> None:
-        try:
-            await self._call(device, "topic.retract", message_id=message["message_id"])
-        except RpcError as error:  # It may just have been evicted.
-            if error.kind != "unknown_message":
-                raise
-        self._retracted.add(message["message_id"])
 
     async def _lose_index(self, device: Device) -> None:
         await self._stop(device)
@@ -257,7 +236,7 @@ class QueryLife:
 
     async def _plain(self, device: Device) -> list[Json]:
         messages = await self._walk(device, {}, "before")
-        if self._has_private and device.host.is_ours:
+        if self._has_private:
             messages += await self._walk(device, {"with_person": True}, "before")
         return sorted(messages, key=oracle.order, reverse=True)
 
@@ -281,12 +260,11 @@ class QueryLife:
             device.host.process.kill()
             await device.host.process.wait()
 
-    async def _start(self, device: Device, *, is_old: bool = False) -> None:
+    async def _start(self, device: Device) -> None:
         if device.host:
             await self._stop(device)
         folder = str(self._folder / device.name)
-        run = released.node(commit=released.FIFTH, data_dir=folder) if is_old else node(data_dir=folder)
-        device.host = await self._stack.enter_async_context(run)
+        device.host = await self._stack.enter_async_context(node(data_dir=folder))
         await device.host.call("events.subscribe", types=["topic.entry"])
 
     async def _connect(self, devices: list[Device]) -> None:

@@ -3,8 +3,6 @@
 - `listed`: nobody is out unless somebody has named them, or they are listed as in doubt.
 - `kept`: what a staying member once held ends up at every staying member. No key is written twice.
 - `secret`: a removed device never reads what its remover has written since, unless the removal was undone.
-
-Members of 0.2.0 take part, but the first two rules are promised only to the others.
 """
 
 from __future__ import annotations
@@ -44,15 +42,14 @@ class Device:
 
 
 class RemovalLife:
-    """``old_share`` of the devices run 0.2.0. With 1, all do and all are judged, which must fail."""
+    """``old_share`` of the devices run the last release."""
 
     def __init__(self, seed: int, folder: Path, old_share: float = 0.0) -> None:
         self.seed, self.steps, self.faults, self.meetings = seed, [], {}, []
         self._rng = rng = Random(seed)
-        self._folder, self._is_all_old = folder, old_share == 1
+        self._folder = folder
         self._devices = [Device(f"d{at}", rng.random() < old_share) for at in range(rng.randint(7, 9))]
         self._owner = self._devices[0]
-        self._owner.is_old = self._is_all_old
         self._named: set[str] = set()
         self._stack = AsyncExitStack()
 
@@ -165,7 +162,7 @@ class RemovalLife:
             device.has_joined = device.is_online = False
 
     async def _back_up(self, device: Device, members) -> None:
-        if not device.is_old and members["standing"] == "active":
+        if members["standing"] == "active":
             path = str(self._folder / f"{len(self.steps)}.backup")
             self.steps.append(f"{device.name} makes a backup")
             device.backup = path, set(device.held), set(device.removed)
@@ -185,7 +182,7 @@ class RemovalLife:
     async def _judge(self) -> None:
         self.steps.append("all are online")
         for rule, check in (("listed", self._unlisted), ("kept", self._lacking)):
-            deadline = anyio.current_time() + (HEALING_S / 6 if self._is_all_old else HEALING_S)
+            deadline = anyio.current_time() + HEALING_S
             while True:
                 await self._connect(self._joined)
                 await self._observe()
@@ -213,7 +210,7 @@ class RemovalLife:
 
     @property
     def _judged(self) -> list[Device]:
-        return [one for one in self._joined if one.was_in and one.is_old == self._is_all_old]
+        return [one for one in self._joined if one.was_in]
 
     @property
     def _unnamed(self) -> list[Device]:
@@ -256,9 +253,7 @@ class RemovalLife:
             device.host.process.kill()
             await device.host.process.wait()
         folder = device.folder or str(self._folder / device.name)
-        run = (
-            released.node(commit=released.FOURTH, data_dir=folder) if device.is_old else node(data_dir=folder)
-        )
+        run = (released.node if device.is_old else node)(data_dir=folder)
         device.host = await self._stack.enter_async_context(run)
 
     async def _join(self, device: Device, invitation: str, member: Device, wait_ms: int = 2_000) -> None:

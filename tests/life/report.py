@@ -11,39 +11,32 @@ from pathlib import Path
 import anyio
 
 from life.files import FileLife
-from life.hosts import Product
 from life.life import Outcome, live
 from life.private import PrivateLife
 from life.queries import QueryLife
 from life.removals import RemovalLife
-from peers import released
 
 
 def main() -> int:
-    commits = {one[:8]: one for one in (released.THIRD, released.FIFTH)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=int, default=20, help="run the seeds from 0 up to this one")
     parser.add_argument("--seed", type=int, nargs="+", help="run only these")
     parser.add_argument("--at-once", type=int, default=6, help="lives side by side; each mostly waits")
-    parser.add_argument("--released", choices=commits, help="try that sidecar and its clients")
     parser.add_argument("--files", action="store_true", help="only the lives of files")
     parser.add_argument("--private", action="store_true", help="only the lives of private messages")
     parser.add_argument("--queries", action="store_true", help="queries beside a filter over the history")
     parser.add_argument("--removals", action="store_true", help="large groups, in which few are online")
     parser.add_argument(
-        "--old", type=float, default=0, help="with --removals: the share of devices with 0.2.0"
+        "--old", type=float, default=0, help="with --removals: the share of devices with the last release"
     )
     options = parser.parse_args()
-    commit = commits.get(options.released)
-    product = Product.of(commit)
-    kinds = [one for one in ("removals", "files", "private", "queries") if getattr(options, one)] or ["rooms"]
-    if kinds == ["rooms"] and commit != released.THIRD:  # That release has no groups.
-        kinds += ["files"] if commit else ["files", "private"]
+    kinds = [one for one in ("removals", "files", "private", "queries") if getattr(options, one)]
+    kinds = kinds or ["rooms", "files", "private"]
 
     def run(seed: int, kind: str) -> Outcome | RemovalLife | FileLife | PrivateLife | QueryLife:
         folder = Path(tempfile.mkdtemp(prefix=f"life-{seed}-"))
         if kind == "files":
-            outcome = anyio.run(FileLife(seed, folder, commit).live)
+            outcome = anyio.run(FileLife(seed, folder).live)
         elif kind == "private":
             outcome = anyio.run(PrivateLife(seed, folder).live)
         elif kind == "queries":
@@ -51,7 +44,7 @@ def main() -> int:
         elif kind == "removals":
             outcome = anyio.run(RemovalLife(seed, folder, options.old).live)
         else:
-            outcome = live(seed, folder, product, is_timed=True)
+            outcome = live(seed, folder, is_timed=True)
         if outcome.faults:
             print(f"{outcome}\n  profiles and logs: {folder}\n", flush=True)
         else:

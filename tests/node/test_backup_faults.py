@@ -19,7 +19,7 @@ import pytest
 
 from e2e import groups
 from e2e.kept_files import PICTURE, share
-from e2e.test_backup import held, terminal
+from e2e.test_backup import terminal
 from kits.backup_kit import failing_sqlite
 from kits.needs import has
 from kukuri_sidecar.errors import FileError, FileExists, HostIdentity, StorageError
@@ -31,7 +31,6 @@ from kukuri_sidecar.node.blobs import long_paths
 from kukuri_sidecar.node.storage import profile as profiles
 from kukuri_sidecar.wire.hashes import content_hash
 from node.test_backup_file import FILES, FOLDER, content, made, quiet
-from peers import released
 from peers.sidecar import ROOT, command, named, node
 
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
@@ -298,29 +297,6 @@ async def test_leaving_is_no_loss_and_cron_hears_of_a_new_or_damaged_profile(tmp
     assert "another identity" in await terminal("backup", "--data-dir", old, "--overwrite", backup, code=1)
     zero(old / "identity.json")
     assert "identity.json" in await terminal("backup", "--data-dir", old, tmp_path / "other", code=1)
-
-
-@pytest.mark.long
-@pytest.mark.anyio
-async def test_the_release_and_we_restore_each_others_backups(tmp_path):
-    old, backup = tmp_path / "old", tmp_path / "backup"
-    async with released.node(commit=released.FIFTH, data_dir=named(old)) as ada:
-        before = await held(ada, topic := await fill(ada, tmp_path))
-        await ada.call("profile.backup", path=named(backup), password="roses", files=True)
-        assert restore(backup, tmp_path / "ours", "roses", quiet) == []
-        theirs = backup.read_bytes()
-        assert night(old)[2:] == (False, None)
-        await ada.call(
-            "profile.restore", path=named(backup), password="roses", data_dir=named(tmp_path / "its")
-        )
-    (old / "blobs/partials.json").unlink(missing_ok=True)
-    for name, start in (("ours", node), ("its", lambda **more: released.node(commit=released.FIFTH, **more))):
-        assert content(tmp_path / name / "blobs") == content(old / "blobs")
-        async with start(data_dir=named(tmp_path / name)) as again:
-            assert (again.endpoint_id, await held(again, topic)) == (ada.endpoint_id, before)
-    backup.write_bytes(theirs)
-    rekey(old / "identity.json")
-    assert (tmp_path / night(old).kept_as).read_bytes() == theirs
 
 
 def large(folder, rows=1200):

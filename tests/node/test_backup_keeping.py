@@ -30,7 +30,6 @@ from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.wire.bao import GROUP_BYTES, group_values, tree_of
 from kukuri_sidecar.wire.chaining_values import chunk_values
 from kukuri_sidecar.wire.hashes import content_hash
-from peers import released
 from peers.sidecar import ROOT, RpcError, command, named, node
 
 INDEX, STATE, HISTORY = "room-files.sqlite", "state-*.sqlite", "history-*.sqlite2"
@@ -142,35 +141,6 @@ def test_the_index_of_an_earlier_release_is_sound_until_it_is_damaged(ada):
     zero(ada / INDEX, 8192, 4096)
     assert night(ada).is_damaged
     assert restore(ada.with_name("backup"), ada.with_name("new"), None, quiet) == [restoring.WAS_DAMAGED]
-
-
-@pytest.mark.long
-@pytest.mark.anyio
-async def test_a_profile_and_a_backup_of_0_4_0_are_believed(tmp_path):
-    old, backup, whole = tmp_path / "old", tmp_path / "backup", tmp_path / "whole"
-    async with released.node(commit=released.SIXTH, data_dir=named(old)) as host:
-        await fill(host, tmp_path / "album")
-        await has_noted(old)
-        result = await host.call("profile.backup", path=named(backup), files=True)
-        assert result["damaged"] or sqlite3.sqlite_version_info[:2] != (3, 40)
-        theirs = backup.read_bytes()
-        assert restore(backup, whole, None, quiet) == []
-        assert not list(whole.glob("*-shm"))
-        assert night(old)[2:] == (False, None)
-        again = await host.call("profile.restore", path=named(backup), data_dir=named(tmp_path / "its"))
-        assert again["warnings"] == []
-        assert not (await host.call("profile.backup", path=named(backup), overwrite=True))["kept_as"]
-    for number, harm in enumerate(
-        [
-            lambda folder: lose_keys(folder, NOTES),
-            lambda folder: lose_messages(folder, MESSAGES),
-            lambda folder: shutil.rmtree(folder / "blobs"),
-            lambda folder: zero(folder / INDEX, 8192, 4096),  # The false verdict does not excuse a true one.
-        ]
-    ):
-        backup.write_bytes(theirs)
-        harm(folder := shutil.copytree(whole, tmp_path / str(number)))
-        assert (tmp_path / night(folder).kept_as).read_bytes() == theirs
 
 
 # --- an emptied profile -------------------------------------------------------------------------------------

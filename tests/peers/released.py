@@ -52,7 +52,7 @@ def command(frozen: bool = False) -> tuple[str, ...]:
 
 
 def binary(is_shipped: bool) -> Path:
-    """Return the release's frozen program: as `make portable` builds it (needs conda), or as `make binary`."""
+    """Return the frozen program: as `make portable` builds it (needs conda), or as `make binary` does."""
     if not is_shipped:
         return Path(command(frozen=True)[0])
     folder, system = folder_of(), "linux-aarch64" if platform.machine() == "aarch64" else "linux-64"
@@ -94,9 +94,7 @@ def other_versions(folder: Path) -> dict[str, Path]:
 
 
 @asynccontextmanager
-async def node(
-    *, frozen: bool = False, prefix: Sequence[str] = (), **options: Any
-) -> AsyncIterator[Sidecar]:
+async def node(*, frozen: bool = False, prefix: Sequence[str] = (), **options: Any) -> AsyncIterator[Sidecar]:
     """Start the release as ``peers.sidecar.node`` starts ours."""
     line = await anyio.to_thread.run_sync(command, frozen)
     async with sidecar(line=line, prefix=prefix) as host:

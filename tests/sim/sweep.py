@@ -1,8 +1,8 @@
-"""`make sweep`: our congestion control on random lines, beside that of 0.5.0 and 0.6.0, and aioquic's Cubic.
+"""`make sweep`: our congestion control on random lines, beside the last release's and aioquic's Cubic.
 
-Lines 0 to 59 are for tuning. Judge a change on lines that nobody has looked at. The results of the three
-others and of the last release are kept in .cache/sweep. Exits with 1 if a budget is broken, or if more lines
-have a long queue than in the last release.
+Lines 0 to 59 are for tuning. Judge a change on lines that nobody has looked at. The results of the two
+others are kept in .cache/sweep. Exits with 1 if a budget is broken, or if more lines have a long queue than
+in the last release.
 """
 
 import argparse
@@ -20,12 +20,7 @@ from peers import released
 from peers.sidecar import ROOT
 from sim.drawn_lines import Result, draw
 
-OTHERS = {
-    "0.5.0": (released.SEVENTH, NAME),
-    "0.6.0": (released.EIGHTH, NAME),
-    "Cubic": (released.EIGHTH, "cubic"),
-}
-KEPT = OTHERS | {released.LAST_VERSION: (released.LAST, NAME)}
+OTHERS = {released.LAST_VERSION: NAME, "Cubic": "cubic"}  # Both run from the sources of the release.
 SIMULATION = ("sim/drawn_lines.py", "kits/quic_net.py", "lab/line.py")
 USUAL_RATIO, USUAL_SHARE, LEAST_RATIO = 0.7, 0.95, 0.35
 FAIR_SHARE, QUEUE_S = 0.5, 0.3
@@ -40,8 +35,7 @@ class Row(NamedTuple):
         return self.results[name].used / (min(best, FAIR_SHARE) if draw(self.seed).rival == "along" else best)
 
     def is_queued(self, name="ours"):
-        most_s = max(QUEUE_S, self.results["0.6.0"].queue_s)
-        return not draw(self.seed).rival and self.results[name].queue_s > most_s
+        return not draw(self.seed).rival and self.results[name].queue_s > QUEUE_S
 
     def __str__(self):
         cells = (f"{one.used:.0%}, {one.queue_s:.2f} s, {one.dropped:.0%}" for one in self.results.values())
@@ -57,14 +51,13 @@ def run(folder, controller, seeds):
 
 
 def results_of(name, seeds):
-    if name not in KEPT:
+    if name not in OTHERS:
         return dict(run(ROOT, NAME, seeds))
     digest = sha256(b"".join((ROOT / "tests" / one).read_bytes() for one in SIMULATION)).hexdigest()
-    cache = ROOT / ".cache" / "sweep" / digest[:12] / name
+    cache = ROOT / ".cache" / "sweep" / f"{released.LAST_VERSION}-{digest[:12]}" / name
     cache.mkdir(parents=True, exist_ok=True)
-    commit, controller = KEPT[name]
     if missing := [seed for seed in seeds if not (cache / str(seed)).exists()]:
-        for seed, result in run(released.folder_of(commit), controller, missing):
+        for seed, result in run(released.folder_of(), OTHERS[name], missing):
             (cache / str(seed)).write_text(json.dumps(result))
     return {seed: Result(*json.loads((cache / str(seed)).read_text())) for seed in seeds}
 
@@ -100,7 +93,7 @@ def main():
     options = parser.parse_args()
     seeds, cores = range(options.first, options.first + options.lines), os.cpu_count() or 1
     rows = {seed: Row(seed, {}) for seed in seeds}
-    jobs = [(name, seeds[part::cores]) for name in ("ours", *KEPT) for part in range(cores)]
+    jobs = [(name, seeds[part::cores]) for name in ("ours", *OTHERS) for part in range(cores)]
     with ThreadPoolExecutor(cores) as pool:
         for (name, _), results in zip(jobs, pool.map(lambda job: results_of(*job), jobs), strict=True):
             for seed, result in results.items():

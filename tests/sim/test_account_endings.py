@@ -25,9 +25,7 @@ from kits.account_kit import (
 from kukuri_sidecar.errors import NotPermitted, Removed, UnknownTopic
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.backup.writing import back_up
-from peers import released
 from sim.town.stories import WAYS
-from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 
@@ -238,19 +236,13 @@ async def test_only_groups_that_a_device_could_have_entered_are_pending(town):
         assert (await one.call("account.remove", endpoint_id=laptop.id))["pending"] == [after]
 
 
-@pytest.mark.parametrize("loss", ["entry", "entry and log", pytest.param("0.5.0", marks=pytest.mark.long)])
+@pytest.mark.parametrize("loss", ["entry", "entry and log"])
 @in_town
 async def test_a_missing_group_returns_unless_its_log_is_gone_too(town, loss):
     _, laptop, notes, _ = await alone(town)
     await laptop.quit()
-    if loss == "0.5.0":
-        laptop.program = released_program(released.SEVENTH)
-        await (await laptop.start()).call("topic.leave", topic_id=notes)
-        await laptop.quit()
-        laptop.program = OURS
-    else:
-        file = laptop._profile / "groups.json"
-        file.write_text(json.dumps(json.loads(file.read_text()) | {"topics": []}))
+    file = laptop._profile / "groups.json"
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"topics": []}))
     if loss == "entry and log":
         (laptop._profile / f"group-{notes}.log").unlink()
     await laptop.start()
@@ -288,27 +280,6 @@ async def test_a_write_of_the_settings_looks_at_no_group(town, monkeypatch):
     await sleep(3)
     assert not looks
     assert await settings(laptop) == {"theme": b""}
-
-
-@pytest.mark.long
-@in_town
-async def test_a_device_on_0_6_0_reads_our_reports_and_keeps_our_sealed_keys(town):
-    ada, laptop, notes, recovery = await alone(town)
-    await laptop.quit()
-    laptop.program = released_program(released.EIGHTH)
-    await laptop.start()
-    await group(ada, "later")
-    await shows(laptop, notes="in", later="in")
-    await ada.call("topic.leave", topic_id=notes)
-    await sleep(5)
-    assert [ada.id] in [one["left_by"] for one in await get(laptop, "rooms")]
-    await ada.quit()
-    await laptop.call("account.leave")
-    await laptop.quit()
-    laptop.program = OURS
-    await (await laptop.start()).call("account.join", secret=recovery)
-    await laptop.call("account.leave")
-    assert await members(laptop, notes, "has_person_key")
 
 
 @pytest.mark.parametrize("case", ["just started", "friend away", "paused"])

@@ -10,8 +10,6 @@ from kukuri_sidecar.errors import UnknownMember
 from kukuri_sidecar.proto.group.account import survey
 from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.wire.account import encode_name
-from peers import released
-from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 
@@ -19,16 +17,10 @@ async def note(laptop):
     return next((one["note"] for one in await get(laptop, "rooms") if one["status"] == "in"), "outside")
 
 
-@pytest.mark.parametrize(
-    ("notes", "commit"),
-    [
-        (40, None),
-        *(pytest.param(*one, marks=pytest.mark.long) for one in ((3000, None), (40, released.EIGHTH))),
-    ],
-)
+@pytest.mark.parametrize("notes", [40, pytest.param(3000, marks=pytest.mark.long)])
 @in_town
-async def test_retiring_the_old_computer_loses_nothing(town, notes, commit):
-    old, new, topic, secret = await diary(town, notes, released_program(commit) if commit else OURS)
+async def test_retiring_the_old_computer_loses_nothing(town, notes):
+    old, new, topic, secret = await diary(town, notes)
     ben, ada = await befriend(town, old, topic)
     files = {data: await add(old, topic, data) for data in (b"in a message", b"in a value")}
     files[b"private"] = await add(ben, topic, b"private", for_person=ada)
@@ -116,14 +108,13 @@ async def test_a_private_message_from_after_the_handover_comes_only_if_allowed(t
     assert await private(new, topic) == (["psst"] if hands_over else [])
 
 
-@pytest.mark.parametrize("commit", [None, pytest.param(released.EIGHTH, marks=pytest.mark.long)])
 @in_town
-async def test_only_the_old_computer_can_tell_that_a_private_message_is_for_others(town, commit):
-    old, new, topic, _ = await diary(town, program=released_program(commit) if commit else OURS)
+async def test_only_the_old_computer_can_tell_that_a_private_message_is_for_others(town):
+    old, new, topic, _ = await diary(town)
     ben, _ = await befriend(town, old, topic)
     await say(ben, topic, "to myself", person=await members(ben, topic, "person"))
     await link(old, new)
-    await fetch(new, old, topic, commit and "update it")
+    await fetch(new, old, topic)
 
 
 @pytest.mark.parametrize(

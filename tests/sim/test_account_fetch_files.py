@@ -14,16 +14,12 @@ from kukuri_sidecar.errors import SidecarError, TransferStalled
 from kukuri_sidecar.node.account.fetching_files import FileFetch
 from kukuri_sidecar.node.room_files.questions import asking
 from kukuri_sidecar.wire.room_files import Status
-from peers import released
-from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 
-async def pictures(town, program=OURS, new_program=OURS):
+async def pictures(town):
     """Ben has sent four files and is away. Ada has opened only the last."""
-    old, new, topic, secret = await diary(town, program=program)
-    if new_program is not OURS:
-        new = await start(town, program=new_program)
+    old, new, topic, secret = await diary(town)
     ben, ada = await befriend(town, old, topic)
     await say(ben, topic, await add(ben, topic, b"in a message"))
     await say(ben, topic, await add(ben, topic, b"private", for_person=ada), person=ada)
@@ -43,16 +39,6 @@ async def test_files_that_were_never_opened_do_not_hold_up_a_move(town):
     assert (await fetch(new, old, topic))["unreadable"] == []
     await new.call("account.unlock", recovery=secret)
     assert (await new.call("account.remove", endpoint_id=old.id))["incomplete"] == []
-    await old.kill()
-    assert await read(new, topic, opened) == b"opened"
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("side", ["program", "new_program"])
-@in_town
-async def test_with_a_released_version_no_file_is_skipped(town, side):
-    old, new, topic, _, opened = await pictures(town, **{side: released_program(released.NINTH)})
-    await fetch(new, old, topic, "a file")
     await old.kill()
     assert await read(new, topic, opened) == b"opened"
 

@@ -8,8 +8,7 @@ import pytest
 from kits.account_kit import get, group, link, members, restart, sees, shows, start, until
 from kits.door_kit import apply, connected, decide, door, has, lists
 from kukuri_sidecar.events import GroupChangedEvent
-from peers import released
-from sim.town.system import OURS, released_program
+from sim.town.system import OURS
 from sim.town.town import in_town
 
 
@@ -240,42 +239,6 @@ async def test_a_split_is_explained_and_the_advice_undoes_it(town):
     await reads(laptop, topic, b"to the phone", b"to all", b"to the laptop")  # Ada still had the last.
     for one in (phone, laptop):
         assert "persons_differ" not in await findings(one, topic)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("old", ["first", "second"])
-@in_town
-async def test_beside_0_9_0_both_devices_ask_and_one_approval_lets_both_in(town, old):
-    ada, phone, laptop, topic, invitation = await cast(town, **{old: released_program(released.ELEVENTH)})
-    await in_turn(invitation, phone, laptop)
-    await lists(ada, topic, {phone: "", laptop: ""})
-    for one in (phone, laptop):  # Ours has written its entry by now.
-        await restart(one)
-        assert (await get(one, "note"), codes(await room(one))) == (None, ["awaits_approval"])
-    await decide(ada, "approve", topic, phone)
-    await sees(ada, topic, [ada], [phone, laptop])
-    await group(phone, "later")
-    await shows(laptop, club="in", later="in")
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("leaves_account", [False, True])
-@in_town
-async def test_0_9_0_asks_from_the_profile_of_a_device_that_waits(town, leaves_account):
-    ada, phone, laptop, topic, invitation = await cast(town)
-    await in_turn(invitation, phone, laptop)
-    await lists(ada, topic, {phone: ""})
-    await laptop.quit()
-    laptop.program = released_program(released.ELEVENTH)
-    await laptop.start()
-    await lists(ada, topic, {phone: "", laptop: ""}, patience_s=30)
-    if leaves_account:
-        await laptop.call("account.leave")
-    await laptop.quit()
-    laptop.program = OURS
-    await laptop.start()
-    await decide(ada, "approve", topic, laptop if leaves_account else phone)
-    await has(laptop, topic, "standing", "active", patience_s=90)
 
 
 @in_town

@@ -1,4 +1,4 @@
-"""An answer stands after its question although clocks differ, and 0.4.0 takes such dates."""
+"""An answer stands after its question although clocks differ, and the last release takes such dates."""
 
 from asyncio import sleep
 from base64 import b64decode, b64encode
@@ -127,11 +127,11 @@ def test_a_date_does_not_tell_who_could_read_a_private_message(seed, restarts):
 
 @pytest.mark.long
 @pytest.mark.parametrize("ahead_s", [-60, -20, 0, 20, 7_200])
-@pytest.mark.parametrize("way", ["neighbour", "through ours", "through 0.4.0"])
+@pytest.mark.parametrize("way", ["neighbour", "through ours", "through the release"])
 def test_a_released_member_takes_dates_that_are_ahead_of_their_clock(seed, way, ahead_s):
     async def story(town):
         ada, old = await started(town, ahead_s), await started(town, 0, released_program())
-        third = await started(town, ahead_s + 25, released_program() if "0.4.0" in way else OURS)
+        third = await started(town, ahead_s + 25, released_program() if "release" in way else OURS)
         room = await meet(town, third, ada)
         if way != "neighbour":
             await old.call("peer.connect", peer=ada.id)  # Only a known peer can be blocked.

@@ -2,8 +2,6 @@
 
 from asyncio import sleep
 
-import pytest
-
 from kits.group_kit import NOW_MS, admitted, contents, founded, invited, level, talk
 from kukuri_sidecar.node.groups import warnings
 from kukuri_sidecar.node.topics.envelopes import Series
@@ -11,9 +9,7 @@ from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_message import EARLIER_PERSON, Heir, encode_handover
-from peers import released
 from sim.family import count, founder, guest, send, start
-from sim.town.system import released_program
 from sim.town.town import in_town
 
 
@@ -59,18 +55,6 @@ async def test_a_removal_names_the_devices_of_the_same_link(town):
     note = await remove(ada, laptop)
     assert all(one in note for one in (other.laptop.id, "except the removed one", warnings.RECOVERY_KEY))
     assert await standing_by(town, shared) == "withdrawn"
-
-
-@pytest.mark.long
-@in_town
-async def test_only_links_older_than_a_removal_by_a_release_are_withdrawn(town):
-    ada = await founder(town)
-    ben = await guest(town, ada, program=released_program(released.SEVENTH))
-    older = await link(ben, uses=3)
-    await remove(ben, await joined(town, older))
-    newer = await link(ben)
-    await sleep(15)
-    assert [await standing_by(town, one) for one in (older, newer)] == ["withdrawn", "active"]
 
 
 @in_town

@@ -6,10 +6,8 @@ from base64 import b64encode
 import pytest
 
 from kukuri_sidecar.errors import NotPermitted
-from peers import released
 from sim.family import count, founder, guest, listed, send, switch
 from sim.timeline import data_of
-from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 PLAIN, RED = "\u2764", "\u2764\ufe0f"
@@ -139,23 +137,3 @@ async def test_a_ticket_in_the_wrong_kind_of_message_causes_a_warning(town):
         assert (
             "note" in await ada.call("topic.publish", payload_b64=payload, if_isolated="queue")
         ) == is_private
-
-
-@pytest.mark.long
-@in_town
-async def test_a_device_with_0_5_0_shares_edits_and_keeps_them_through_an_upgrade(town):
-    ada, program = await founder(town), released_program(released.SEVENTH)
-    old, post = await guest(town, ada, "device", program), await send(ada, {"text": "a"})
-    await sleep(1)
-    due = {}
-    for device, fields in ((old, {"text": "b"}), (ada, {"n": 1}), (ada, {"text": "c"}), (old, {"n": 2})):
-        await edit(device, post, **fields)
-        due |= fields
-        assert await content(ada) == await content(old) == due
-    for emoji in (PLAIN, RED):
-        await react(old, post, emoji)
-    for version, spellings in ((program, 2), (OURS, 1), (program, 2)):
-        await old.laptop.quit()
-        old.laptop.program = version
-        await old.laptop.start()
-        assert (await content(old), len(await reactions(old))) == (due, spellings)

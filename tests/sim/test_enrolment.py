@@ -15,10 +15,8 @@ from kukuri_sidecar.node.servers.kept_rooms import measure
 from kukuri_sidecar.terminal.rooms import _delete_enrolled
 from kukuri_sidecar.wire.enrolment import Request, Step, encode_request, rank
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from peers import released
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
-from sim.town.system import released_program
 from sim.town.town import in_town
 
 
@@ -384,8 +382,8 @@ async def test_relayed_callers_share_one_allowance_of_groups_and_connections(tow
 
 @pytest.mark.long
 @in_town
-async def test_a_released_member_is_served_and_a_released_node_in_keepers_gets_no_invitation(town):
-    ben = Host(town.laptop(NO_SERVERS, router="none", program=released_program(released.EIGHTH)))
+async def test_a_node_in_keepers_that_is_no_keeper_gets_no_invitation_and_is_served_as_a_member(town):
+    ben = Host(town.laptop(NO_SERVERS, router="none"))
     await ben.laptop.start()
     ben.info = await ben.call("node.info")
     topic = await create(ada := await app(town, ben))

@@ -10,10 +10,9 @@ from kukuri_sidecar.node.diagnostics.topic_data import NOT_SAVED_S
 from kukuri_sidecar.node.replication import unsent as unsent_module
 from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 from kukuri_sidecar.proto.history import state_exchange
-from peers import released
 from sim.family import count, founder, guest, send, start
 from sim.timeline import Device
-from sim.town.system import OURS, full_disk, released_program
+from sim.town.system import full_disk
 from sim.town.town import in_town
 
 WRITES = {
@@ -156,11 +155,10 @@ async def test_a_leave_does_not_wait_for_the_pause_of_a_neighbour_that_has_recov
 
 
 @pytest.mark.parametrize("kinds", [("value", "value"), ("message", "value")], ids=" and ".join)
-@pytest.mark.parametrize("release", [None, pytest.param(released.TENTH, marks=pytest.mark.long)])
 @in_town
-async def test_both_diagnoses_name_a_neighbour_that_saves_in_neither_group(town, release, kinds):
+async def test_both_diagnoses_name_a_neighbour_that_saves_in_neither_group(town, kinds):
     ada = await founder(town)
-    ben = await guest(town, ada, program=released_program(release) if release else OURS)
+    ben = await guest(town, ada)
     second = Device(ada.laptop)
     second.topic_id = (await ada.laptop.call("group.create", name="choir"))["topic_id"]
     await ben.laptop.join(invitation=(await second.call("topic.invite"))["invitation"])
@@ -171,7 +169,4 @@ async def test_both_diagnoses_name_a_neighbour_that_saves_in_neither_group(town,
         await sleep(NOT_SAVED_S + 10)
         for device in ada, second, ada:
             found = (await device.call("topic.diagnose"))["findings"]
-            codes = ["not_saved", "version_differs"] if release else ["not_saved"]
-            assert [(one["code"], one["peers"]) for one in found] == [
-                (code, [ben.laptop.id]) for code in codes
-            ]
+            assert [(one["code"], one["peers"]) for one in found] == [("not_saved", [ben.laptop.id])]

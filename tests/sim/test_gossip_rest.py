@@ -9,8 +9,6 @@ from kits.gossip_script import TOPIC
 from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfig, ProbeConfig
 from kukuri_sidecar.proto.gossip.events import Received, SetActiveView
 from kukuri_sidecar.wire.gossip_messages import PeerWithData, ShuffleReply
-from peers import released
-from sim.gossip_released import ReleasedCore
 from sim.gossip_sim import GossipSim
 from sim.kernel import LinkConfig
 from sim.town.expectations import expect_rest
@@ -26,12 +24,10 @@ def with_places(count):
     return GossipCoreConfig(membership=membership, probe=ProbeConfig(interval_s=inf))
 
 
-def ring(size, trip_s, seed=0, *, old=0):
-    """Give each member a neighbor and a free place, and let it ask the next. ``old`` of them run 0.9.0."""
+def ring(size, trip_s, seed=0):
+    """Give each member a neighbor and a free place, and let it ask the next."""
     sim = GossipSim(0, seed, LinkConfig(latency_s=(trip_s, trip_s)))
     members = [sim.add_node(with_places(2)) for _ in range(size)]
-    for member in members[:old]:
-        member.core = ReleasedCore(released.ELEVENTH, member.id, seed, with_places(2))
     for member in members:
         sim.join(member.number)
         sim.join(sim.add_node(with_places(1)).number, [member.number])
@@ -54,19 +50,6 @@ def test_a_ring_of_requests_ends(size, trip_s):
         sim.run(60 * trip_s)
         sim.check_rest()
         assert free_places(sim, size) <= 2
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("size", [3, 4, 5])
-def test_one_member_ends_a_ring_of_older_sidecars(size):
-    sim = ring(size, TRIP_S, old=size)
-    sim.run(60 * TRIP_S)
-    with pytest.raises(AssertionError, match="new neighbors"):
-        sim.check_rest()
-    for seed in range(10):
-        sim = ring(size, TRIP_S, seed, old=size - 1)
-        sim.run(60 * TRIP_S)
-        sim.check_rest()
 
 
 def test_the_first_turn_of_a_ring_delays_nobody():

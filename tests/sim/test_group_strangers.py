@@ -4,11 +4,10 @@ from asyncio import sleep
 
 import pytest
 
-from peers import released
 from sim import family
 from sim.timeline import Device
 from sim.town.quiet import meet
-from sim.town.system import OURS, released_program
+from sim.town.system import OURS
 from sim.town.town import in_town
 
 
@@ -76,12 +75,12 @@ async def test_members_meet_who_have_not_heard_of_each_other(town, case):
     assert ben.laptop.neighbors(ben.topic_id) == {cem.laptop.id}
 
 
-@pytest.mark.parametrize("case", ["both hear", "one hears", "keeper leaves", "keeper is removed", "0.5.0"])
+@pytest.mark.parametrize("case", ["both hear", "one hears", "keeper leaves", "keeper is removed"])
 @pytest.mark.repeated
 @in_town
 async def test_members_meet_who_were_admitted_apart_after_a_departure(town, case):
     ada = await founder(town)
-    dan = await guest(town, ada, program=released_program(released.SEVENTH) if case == "0.5.0" else OURS)
+    dan = await guest(town, ada)
     await ada.call("group.set_role", endpoint_id=dan.laptop.id, role="admin")
     eve = await guest(town, ada, "keeper" if "keeper" in case else "member")
     if case == "one hears":
@@ -109,13 +108,12 @@ async def test_members_meet_who_were_admitted_apart_after_a_departure(town, case
     assert await town.talk([(ada.topic_id, newcomers)], 30) <= 30
 
 
-@pytest.mark.parametrize("other", ["member", "keeper", "0.5.0"])
+@pytest.mark.parametrize("other", ["member", "keeper"])
 @pytest.mark.repeated
 @in_town
 async def test_the_host_learns_that_an_invitation_has_been_heard_of(town, other):
     ada = await founder(town)
-    program = released_program(released.SEVENTH) if other == "0.5.0" else OURS
-    dan = await guest(town, ada, "keeper" if other == "keeper" else "member", program)
+    dan = await guest(town, ada, other)
 
     async def restart_and_look():
         await ada.laptop.kill()

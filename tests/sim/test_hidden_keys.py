@@ -4,17 +4,14 @@ from asyncio import sleep
 from base64 import b64encode
 
 import msgspec
-import pytest
 
 from e2e.groups import bring, create, say
 from e2e.hosts import join
 from e2e.kept_files import add, cached, fetch, kept, naming
 from kits.enrolment_kit import app, findings, gets, open_keeper
 from kits.freed_files import SMALL, keeps_only, picture
-from peers import released
 from sim.family import count, founder, guest, send, switch
 from sim.town.host import node
-from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 
@@ -122,22 +119,6 @@ async def test_any_number_of_keys_takes_one_event_which_skips_a_version(town):
         assert await keys_of(ada) == keys
         await sleep(3)
         assert [(one["version"], one["entries"]) for one in changes(ada, heard)] == [(version + 2, [])]
-
-
-@pytest.mark.long
-@in_town
-async def test_0_9_0_shows_the_keys_until_it_is_upgraded(town):
-    ada = await founder(town)
-    ben, sam = await guest(town, ada, program=released_program(released.ELEVENTH)), await member(town, ada)
-    await put(sam, spam := f"~{sam.who}/avatar")
-    await hide(ada, sam.who)
-    await sleep(3)
-    assert (await ben.call("group.members"))["hidden"] == [sam.who]
-    await shows(ben, [spam])
-    await ben.laptop.quit()
-    ben.laptop.program = OURS
-    await ben.laptop.start()
-    await shows(ben, [], but=[spam])
 
 
 @in_town

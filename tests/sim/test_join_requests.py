@@ -1,7 +1,6 @@
 """Requests to join that need an admin's approval, among whole nodes."""
 
 import errno
-import json
 from asyncio import sleep
 from itertools import pairwise
 
@@ -20,11 +19,9 @@ from kukuri_sidecar.node.storage import profile
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.proto.group import holding
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from peers import released
 from sim.town import applicants
 from sim.town.host import NO_SERVERS
 from sim.town.keeper import serve
-from sim.town.system import released_program
 from sim.town.town import in_town, run
 
 
@@ -549,82 +546,3 @@ def test_five_applicants_delay_no_guest():
 
 
 # --- beside 0.8.0 ------------------------------------------------------------------------------------------
-
-
-@pytest.mark.long
-@in_town
-async def test_a_released_member_and_keeper_take_no_request_but_bring_the_approval(town):
-    old = released_program(released.TENTH)
-    ben, keeper = await start(town, program=old), await start(town, program=old)
-    ada, eve, topic, _ = await club(town, ben)
-    line = (await ada.call("topic.invite", topic_id=topic, role="keeper"))["invitation"]
-    await keeper.call("topic.join", invitation=line)
-    await has(keeper, topic, "standing", "active")
-    await sleep(1)
-    link = await door(ada, topic)
-    await sleep(1)
-    await ada.quit()
-    await apply(eve, link, bootstrap=[address(ben)])
-    await sleep(12)
-    assert (await members(eve, topic, "request"), connected(eve)) == ("unsent", set())
-    await ada.start()
-    await lists(ada, topic, {eve: ""}, patience_s=40)
-    await sleep(5)
-    await eve.quit()
-    await decide(ada, "approve", topic, eve)
-    await sleep(1)
-    await ada.quit()
-    await eve.start()
-    await has(eve, topic, "standing", "active")
-    assert await town.talk([(topic, [ben, eve])]) < 10
-
-
-@pytest.mark.long
-@in_town
-async def test_the_release_opens_the_profiles_of_an_applicant_and_an_admin(town):
-    async def run_as(laptop, program):
-        await laptop.quit()
-        laptop.program = program
-        await laptop.start()
-
-    old = released_program(released.TENTH)
-    ada, eve, topic, link = await club(town)
-    ours, fay = ada.program, await start(town)
-    for one in (eve, fay):
-        await apply(one, link, greeting="hello")
-    await lists(ada, topic, {eve: "hello", fay: "hello"})
-    for one in (ada, eve, fay):
-        await run_as(one, old)
-    await sleep(20)
-    assert [await members(one, topic, "standing") for one in (ada, eve)] == ["active", "waiting"]
-    invitation = await ada.invite(topic)
-    await ada.quit()
-    await fay.call("topic.join", **invitation)
-    assert json.loads((fay._profile / "groups.json").read_text())["topics"][0]["group"]["door_hex"]
-    ada.program = ours
-    await eve.quit()
-    await run_as(fay, ours)
-    await ada.start()
-    await has(fay, topic, "standing", "active", patience_s=20)
-    await lists(ada, topic, {eve: "hello"})
-    eve.program = ours
-    await eve.start()
-    await has(eve, topic, "request", "held")
-
-
-@pytest.mark.long
-@in_town
-async def test_the_release_opens_a_declined_applicants_profile_and_keeps_the_refusal(town):
-    ada, eve, topic, link = await club(town)
-    own, ours = await group(eve, "own"), eve.program
-    await apply(eve, link)
-    await lists(ada, topic, {eve: ""})
-    await decide(ada, "decline", topic, eve)
-    await has(eve, topic, "standing", "declined", patience_s=40)
-    await ada.quit()
-    for program, standing in ((released_program(released.TENTH), "waiting"), (ours, "declined")):
-        await eve.quit()
-        eve.program = program
-        await eve.start()
-        assert [await members(eve, one, "standing") for one in (own, topic)] == ["active", standing]
-        await group(eve, standing)  # This rewrites the file that holds the refusal.

@@ -5,7 +5,6 @@ from asyncio import sleep
 import pytest
 
 from e2e.groups import bring, create, put, reads, say, shows
-from peers import released
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
 from sim.town.keeper_lives import CONFIG, erase, first_complaints, held
@@ -71,10 +70,9 @@ async def start_keeper(laptop):
 
 @pytest.mark.parametrize("old", ["members", "keeper"])
 @in_town
-async def test_enrolment_and_the_return_after_a_wipe_work_with_0_7_0(town, old):
-    """Members on 0.7.0 need an admin's call after the wipe, as they always did."""
-    ninth = released_program(released.NINTH)
-    program, keepers_program = (ninth, OURS) if old == "members" else (OURS, ninth)
+async def test_enrolment_and_the_return_after_a_wipe_work_with_the_last_release(town, old):
+    last = released_program()
+    program, keepers_program = (last, OURS) if old == "members" else (OURS, last)
     keeper = town.laptop(CONFIG, router="none", program=keepers_program)
     await start_keeper(keeper)
     address = f"{keeper.id}@{keeper.ip}:4433"
@@ -89,9 +87,6 @@ async def test_enrolment_and_the_return_after_a_wipe_work_with_0_7_0(town, old):
         if len(texts) > 1:
             await erase(keeper)
             await start_keeper(keeper)
-            if old == "members":
-                await ada.call("group.enrol", topic_id=topic)
-                await ada.call("account.unlock", recovery=secret)
         await sleep(120)
         await ada.laptop.quit()
         await ben.laptop.start()
@@ -104,30 +99,3 @@ async def test_enrolment_and_the_return_after_a_wipe_work_with_0_7_0(town, old):
     await new.call("account.join", secret=secret)
     await sleep(20)
     assert [one["topic_id"] for one in (await new.call("account.get"))["rooms"]] == [topic]
-
-
-@in_town
-async def test_an_upgraded_keeper_serves_all_that_was_enrolled_under_0_7_0(town):
-    ninth = released_program(released.NINTH)
-    await start_keeper(keeper := town.laptop(CONFIG, router="none", program=ninth))
-    address = f"{keeper.id}@{keeper.ip}:4433"
-    ada, ben = [await app(town, address, router="none", program=ninth) for _ in range(2)]
-    new = await app(town, address)
-    secret = (await ada.call("account.create"))["recovery"]
-    await bring(ada, topic := await create(ada), ben)
-    await sleep(10)
-    await ben.laptop.quit()
-    await say(ada, topic, b"before")
-    await put(ada, topic, title=b"ours")
-    await sleep(30)
-    await ada.laptop.kill()  # So nobody can give these to the keeper again.
-    await keeper.quit()
-
-    keeper.program, keeper.options = OURS, {}
-    assert not (await serve(keeper, enrol=True, expire=1)).said
-    await new.call("account.join", secret=secret)
-    await sleep(20)
-    assert [one["topic_id"] for one in (await new.call("account.get"))["rooms"]] == [topic]
-    await ben.laptop.start()
-    await reads(ben, topic, b"before")
-    await shows(ben, topic, title=b"ours")

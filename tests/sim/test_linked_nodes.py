@@ -42,9 +42,7 @@ from kukuri_sidecar.node.account.store import STORE_BYTES, entries_under
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.backup.writing import back_up
 from kukuri_sidecar.wire.account_secret import decode_secret, derive
-from peers import released
 from sim.town.stories import WAYS
-from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 
@@ -261,20 +259,17 @@ async def test_no_secret_reaches_a_disk_a_log_or_an_event(town, caplog):
     assert (is_in(person, disk(ada)), is_in(person, told + disk(laptop))) == (True, False)
 
 
-@pytest.mark.parametrize("commit", [None, pytest.param(released.SEVENTH, marks=pytest.mark.long)])
 @in_town
-async def test_the_secret_alone_finds_the_keeper_and_the_groups(town, commit):
-    program = released_program(commit) if commit else OURS
-    ada, keeper, ben = [await start(town, {}, program=one) for one in (OURS, program, program)]
+async def test_the_secret_alone_finds_the_keeper_and_the_groups(town):
+    ada, keeper, ben = [await start(town, {}) for _ in range(3)]
     club = await group(ben, "club", ada)
     recovery = (await ada.call("account.create"))["recovery"]
     await keeper.call("topic.join", invitation=(await ada.call("account.link", role="keeper"))["link"])
     await put(ada, "theme", b"dark")
     await sleep(20)
     assert await get(ada, "keepers") == [keeper.id]
-    if program is OURS:
-        with pytest.raises(ModeMismatch, match="as a keeper does"):
-            await keeper.call("account.join", secret=recovery)
+    with pytest.raises(ModeMismatch, match="as a keeper does"):
+        await keeper.call("account.join", secret=recovery)
     person = ada.sidecar.node.topics.find(bytes.fromhex(club)).keys.person
     await ada.kill()
     new = await start(town, {})
@@ -432,20 +427,3 @@ async def test_each_string_works_only_in_its_place(town):
         await ada.call("account.unlock", recovery=foreign)
     with pytest.raises(ModeMismatch):
         await other.call("account.join", secret=device)
-
-
-@pytest.mark.long
-@in_town
-async def test_0_5_0_opens_the_profile_and_keeps_the_account(town):
-    ada, laptop, ben, club, _ = await family(town)
-    await laptop.quit()
-    laptop.program = released_program(released.SEVENTH)
-    node = (await laptop.start()).sidecar.node
-    assert ([one.topic_id.hex() for one in node.topics.list(None)], node.opened.warnings) == ([club], ())
-    assert await members(laptop, club, "standing") == "active"
-    await sleep(2)
-    await group(ben, "choir", laptop)
-    await laptop.quit()
-    laptop.program = OURS
-    await laptop.start()
-    await shows(ada, club="in", choir="in")

@@ -7,7 +7,6 @@ import pytest
 
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.proto.group.exchange import Exchange
-from peers import released
 from sim.town.long_logs import Club, slow, tell
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
@@ -62,7 +61,7 @@ async def test_the_receiver_alone_gets_what_was_overtaken(town, monkeypatch, is_
 )
 @in_town
 async def test_a_long_log_passes_between_us_and_the_last_release(town, old, role, is_new):
-    sides = {old: released_program(released.LAST)}
+    sides = {old: released_program()}
     await catches_up(*await falls_behind(town, is_new=is_new, role=role, **sides))
 
 
@@ -71,7 +70,7 @@ async def test_a_long_log_passes_between_us_and_the_last_release(town, old, role
 )
 @in_town
 async def test_a_member_gets_a_long_log_from_a_keeper(town, old):
-    programs = {old: released_program(released.LAST)} if old else {}
+    programs = {old: released_program()} if old else {}
     club = await Club(town).found()
     keeper, late = [await club.bring(programs.get(role, OURS), role) for role in ("keeper", "member")]
     await late.quit()
@@ -90,7 +89,7 @@ async def test_an_approved_applicant_stays_until_it_has_the_log(town, is_old):
     club = await Club(town).found()
     await club.grow(60, 20)
     link = await club.owner.call("topic.invite", topic_id=club.topic_id, approval=True)
-    late = await club.laptop(released_program(released.LAST) if is_old else OURS, slow(32, 0.3))
+    late = await club.laptop(released_program() if is_old else OURS, slow(32, 0.3))
     await late.call("topic.join", invitation=link["invitation"])
     await sleep(30)
     await club.owner.call("group.approve", topic_id=club.topic_id, endpoint_id=late.id)

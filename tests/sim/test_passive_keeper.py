@@ -12,9 +12,7 @@ from kukuri_sidecar.node.topics.inviting import accept
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.topic_tags import lists
-from peers import released
 from sim.town.host import NO_SERVERS, Host, machine, node
-from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 FIXED_PORT = {"net": {"bind_v4": "0.0.0.0:4433"}}
@@ -41,21 +39,17 @@ def stored(server, topic):
     return len(server.sidecar.node.history.open[bytes.fromhex(topic)].store)
 
 
-async def member(town, commit):
-    program = released_program(commit) if commit else OURS
-    host = Host(await town.laptop(NO_SERVERS, router="none", program=program).start())
+async def member(town):
+    host = Host(await town.laptop(NO_SERVERS, router="none").start())
     host.info = await host.call("node.info")
     return host
 
 
-@pytest.mark.parametrize(
-    ("end", "commit"),
-    [("quit", None), ("kill", None), pytest.param("quit", released.EIGHTH, marks=pytest.mark.long)],
-)
+@pytest.mark.parametrize("end", ["quit", "kill"])
 @in_town
-async def test_members_who_have_each_other_return_to_a_keeper_that_dials_nobody(town, end, commit):
+async def test_members_who_have_each_other_return_to_a_keeper_that_dials_nobody(town, end):
     server = await machine(town, town.new_folder(), FIXED_PORT).start()
-    ada, ben = await member(town, commit), await member(town, commit)
+    ada, ben = await member(town), await member(town)
     await bring(ada, topic := await create(ada), ben)
     line = await keep(server, ada, topic)
     before = stored(server, topic)

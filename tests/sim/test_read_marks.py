@@ -7,10 +7,9 @@ import pytest
 from kukuri_sidecar.node.history.queries import mark_sharing
 from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 from kukuri_sidecar.wire import read_mark
-from peers import released
 from sim.family import count, founder, guest, send
-from sim.mark_costs import STARTS, age
-from sim.town.system import OURS, released_program
+from sim.mark_costs import age
+from sim.town.system import OURS
 from sim.town.town import in_town
 
 
@@ -180,32 +179,3 @@ async def test_an_exit_sends_more_marks_than_fit_into_one_write(town):
     await ada.laptop.quit()
     await sleep(1)
     assert state_of(ben)._query("SELECT count(*) FROM slots", ()) == [(len(names),)]
-
-
-@pytest.mark.long
-@in_town
-async def test_a_persons_devices_run_both_versions_and_change_between_them(town):
-    ada, old = await founder(town), released_program(released.SEVENTH)
-    phone, ben = await guest(town, ada, "device", old), await guest(town, ada)
-    await age([ben], STARTS)
-    assert await unread(phone) == STARTS
-    await read_one(ada, ben)
-    await read_one(ada, ben)
-    await sleep(5)
-    assert await unread(phone) == 1
-    await sleep(mark_sharing.WHOLE_S + mark_sharing.RETRY_S)
-    assert await unread(phone) == 0
-    for _ in range(3):
-        await read_one(ada, ben, 0.3)
-    await ada.laptop.quit()
-    assert await unread(phone) == 0
-    await ada.laptop.start()
-    await send(ben, {}, person=ada.who)
-    for program in (OURS, old, OURS):
-        await age([ben], 3)
-        await read_one(phone, ben)
-        await phone.call("topic.mark_read", with_person=True)
-        await send(ben, {})
-        await restart(phone, program)
-        assert [await unread(one) for one in (ada, phone)] == [1, 1]
-        assert [await count(phone, with_person=True, unread=one) for one in (None, True)] == [1, 0]

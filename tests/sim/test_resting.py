@@ -6,10 +6,9 @@ import pytest
 
 from kits.cases import slow
 from kukuri_sidecar.node.rendezvous.resting import AWAKE_S, FEW_DEVICES, WAKES_BURST
-from peers import released
 from sim.town import quiet
-from sim.town.stories import AT_ONCE_S, WAYS
-from sim.town.system import OURS, released_program
+from sim.town.stories import WAYS
+from sim.town.system import OURS
 from sim.town.town import in_town
 
 long = pytest.mark.long
@@ -104,22 +103,15 @@ async def test_addresses_that_stay_silent_do_not_keep_a_group_awake(town):
 @long
 @pytest.mark.parametrize(
     ("case", "most_h"),
-    [("days", 6), ("hours", 1.75), ("0.5.0 between", 6), ("chosen", 0.5), ("no relay", 0.5), ("room", 0.5)],
+    [("days", 6), ("hours", 1.75), ("chosen", 0.5), ("no relay", 0.5), ("room", 0.5)],
 )
 @in_town
 async def test_the_pause_grows_with_the_absence_of_a_friend_who_will_call(town, case, most_h):
     ada = town.laptop({"connect": {"backoff_max_ms": 1_800_000}} if case == "chosen" else {})
-    old = released_program(released.SEVENTH)
-    topic_id = await quiet.found(town, ada, ben := town.laptop(WAYS.get(case), program=old))
+    await quiet.found(town, ada, ben := town.laptop(WAYS.get(case)))
     if case == "room":
         await ben.join(**await ada.invite(await ada.join(**town.new_room())))
         await sleep(5)
-    if case == "0.5.0 between":
-        await ada.quit()
-        ada.program = old
-        assert not (await ada.start()).sidecar.node.opened.warnings
-        assert await town.talk([(topic_id, [ada, ben])]) < AT_ONCE_S
-        ada.program = OURS
     await wait_alone(town, ada, 0.5 if case == "hours" else 3, 180)
     with ada._running():
         pause_s = ada.sidecar.node.peers.retry_at(bytes.fromhex(ben.id)) - town.loop.time()

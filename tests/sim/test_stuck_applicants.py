@@ -14,8 +14,6 @@ from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.groups import applicant
 from kukuri_sidecar.node.storage import profile
 from kukuri_sidecar.proto.group import holding
-from peers import released
-from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 DAY_S = 86_400
@@ -33,8 +31,8 @@ def through(member):
     return {"bootstrap": [f"{member.id}@{member.ip}:4433"]}
 
 
-async def only_a_member_is_online(town, program=OURS):
-    ada, ben, eve = await start(town), await start(town, program=program), await start(town)
+async def only_a_member_is_online(town):
+    ada, ben, eve = await start(town), await start(town), await start(town)
     topic = await group(ada, "club", ben)
     link = await door(ada, topic)
     await sleep(1)
@@ -51,12 +49,6 @@ async def replace_link(admin, topic):
 async def advice(laptop, topic):
     found = (await laptop.call("topic.diagnose", topic_id=topic, timeout_ms=0))["findings"][0]
     return found["code"], found["remedy"]
-
-
-async def run_as(laptop, program):
-    await laptop.quit()
-    laptop.program = program
-    await laptop.start()
 
 
 # --- a member holds the request ----------------------------------------------------------------------------
@@ -121,22 +113,6 @@ async def test_a_member_with_a_full_disk_answers_busy_but_passes_the_request_on(
     assert not ben.sidecar.node.profile.troubles
 
 
-@pytest.mark.long
-@in_town
-async def test_a_member_with_0_9_0_loses_a_request_until_the_applicant_asks_again(town):
-    ada, ben, eve, topic, link = await only_a_member_is_online(town, released_program(released.ELEVENTH))
-    await apply(eve, link, **through(ben))
-    await has(eve, topic, "request", "held")
-    await eve.quit()
-    await restart(ben)
-    await ada.start()
-    assert await town.talk([(topic, [ada, ben])]) < 30
-    await sleep(10)
-    assert await members(ada, topic, "join_requests") == []
-    await eve.start()
-    await lists(ada, topic, {eve: ""})
-
-
 # --- the applicant remembers that --------------------------------------------------------------------------
 
 
@@ -167,18 +143,16 @@ async def test_an_applicant_remembers_held_and_goes_on_asking(town, stop):
     await has(eve, topic, "standing", "withdrawn", patience_s=40)
 
 
-@pytest.mark.parametrize("program", ["ours", pytest.param("0.9.0", marks=pytest.mark.long)])
 @pytest.mark.parametrize("change", ["greeting", "link"])
 @in_town
-async def test_held_does_not_outlive_the_request_that_it_was_for(town, change, program):
+async def test_held_does_not_outlive_the_request_that_it_was_for(town, change):
     _, eve, topic, link, other = await held_and_alone(town)
-    await run_as(eve, OURS if program == "ours" else released_program(released.ELEVENTH))
+    await restart(eve)
     assert json.loads((eve._profile / "groups.json").read_text())["topics"][0]["group"]["held_ms"]
-    assert await members(eve, topic, "request") == ("held" if program == "ours" else "unsent")
+    assert await members(eve, topic, "request") == "held"
     await (apply(eve, link, greeting="two") if change == "greeting" else apply(eve, other, greeting="one"))
     assert await members(eve, topic, "request") == "unsent"
     await eve.kill()
-    eve.program = OURS
     await eve.start()
     assert await members(eve, topic, "request") == "unsent"
 
@@ -186,26 +160,10 @@ async def test_held_does_not_outlive_the_request_that_it_was_for(town, change, p
 # --- whom and how often it asks ----------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    ("answer", "old", "away_s"),
-    [
-        ("held", None, 0),
-        ("held", None, 120),
-        ("busy", None, 0),
-        ("declined", None, 0),
-        pytest.param("held", "keeper", 0, marks=pytest.mark.long),
-        pytest.param("held", "admin", 0, marks=pytest.mark.long),
-    ],
-)
+@pytest.mark.parametrize(("answer", "away_s"), [("held", 0), ("held", 120), ("busy", 0), ("declined", 0)])
 @in_town
-async def test_a_keeper_that_is_removed_unawares_does_not_keep_an_applicant_to_itself(
-    town, answer, old, away_s
-):
-    async def device(name):
-        program = released_program(released.ELEVENTH) if name == old else OURS
-        return await town.laptop(router="none", program=program).start()
-
-    ada, ben, keeper, eve = [await device(name) for name in ("owner", "admin", "keeper", "applicant")]
+async def test_a_keeper_that_is_removed_unawares_does_not_keep_an_applicant_to_itself(town, answer, away_s):
+    ada, ben, keeper, eve = [await town.laptop(router="none").start() for _ in range(4)]
     topic = await group(ada, "club", ben)
     await ada.call("group.set_role", topic_id=topic, endpoint_id=ben.id, role="admin")
     await apply(keeper, (await ada.call("topic.invite", topic_id=topic, role="keeper"))["invitation"])
@@ -305,26 +263,6 @@ async def test_a_decline_ends_with_its_link_and_a_removal_does_not(town):
     await lists(ada, topic, {eve: ""})
     await decide(ada, "approve", topic, eve)
     await has(eve, topic, "standing", "active")
-
-
-@pytest.mark.long
-@in_town
-async def test_a_member_with_0_9_0_still_answers_declined_at_a_new_link_but_takes_the_approval(town):
-    ada, ben, eve, topic, link = await only_a_member_is_online(town, released_program(released.ELEVENTH))
-    await ada.start()
-    await apply(eve, link)
-    await lists(ada, topic, {eve: ""})
-    await decide(ada, "decline", topic, eve)
-    link = await replace_link(ada, topic)
-    await sleep(10)
-    await ada.quit()
-    await apply(eve, link, **through(ben))
-    await has(eve, topic, "standing", "declined")
-    await ada.start()
-    await lists(ada, topic, {eve: ""}, patience_s=60)
-    await decide(ada, "approve", topic, eve)
-    await has(eve, topic, "standing", "active")
-    assert await town.talk([(topic, [ben, eve])]) < 30
 
 
 @in_town

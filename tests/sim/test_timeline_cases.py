@@ -15,7 +15,6 @@ from kukuri_sidecar.wire import read_mark
 from kukuri_sidecar.wire.envelope import parse_envelope
 from sim.family import count, founder, guest, listed, send, start, switch
 from sim.timeline import data_of
-from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 
@@ -63,12 +62,10 @@ async def test_nobody_edits_anothers_message_or_has_its_edits_retracted(town):
     assert data_of((await listed(ada, folded=True))[0]) == {"text": "b"}
 
 
-@pytest.mark.parametrize("carrier", ["ours", pytest.param("0.4.0", marks=pytest.mark.long)])
 @in_town
-async def test_a_restore_undoes_no_mark_and_forgets_no_edit_while_a_member_carries_them(town, carrier):
-    program = OURS if carrier == "ours" else released_program()
+async def test_a_restore_undoes_no_mark_and_forgets_no_edit_while_a_member_carries_them(town):
     ada = await founder(town)
-    ben, post = await guest(town, ada, program=program), await send(ada, {"text": "a"})
+    ben, post = await guest(town, ada), await send(ada, {"text": "a"})
     await send(ben, {"text": "old"})
     await sleep(2)
     await ada.laptop.quit()

@@ -152,7 +152,7 @@ async def test_a_pkarr_relay_that_restarts_empty_soon_has_our_record_and_rosters
 @pytest.mark.parametrize("ways", ["no pkarr", *slow("defaults")])
 @in_town
 async def test_a_settled_member_is_found_at_every_hour_of_a_cycle(town, ways):
-    """Half of the DHT's nodes leave each hour. The visitors' clocks are two hours off, and some run 0.4.0."""
+    """Half of the DHT's nodes leave each hour. The visitors' clocks are 2 hours off; some run the release."""
     town.dht.start_churn()
     ada, rooms = await town.laptop(WAYS[ways]).start(), [town.new_room() for _ in range(6)]
     topic_ids = [await ada.join(**room) for room in rooms]

@@ -4,14 +4,10 @@ import re
 from asyncio import create_task, gather, sleep
 from base64 import b64encode
 
-import pytest
-
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.backup import unfetched
 from kukuri_sidecar.node.replication import unsent as unsent_module
-from peers import released
 from sim.family import count, founder, guest, send, start
-from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 
@@ -41,13 +37,12 @@ async def holdings(device):
     return await count(device), len((await device.call("state.list", limit=1000))["entries"])
 
 
-@pytest.mark.parametrize("release", [None, pytest.param(released.EIGHTH, marks=pytest.mark.long)])
 @in_town
-async def test_whoever_waits_until_all_is_sent_can_quit(town, monkeypatch, release):
+async def test_whoever_waits_until_all_is_sent_can_quit(town, monkeypatch):
     monkeypatch.setattr(unsent_module, "STEP_ROWS", 50)
     monkeypatch.setattr(unsent_module, "MAX_COMPARED", 100)
     ben = await founder(town)
-    ada = await guest(town, ben, program=released_program(release) if release else OURS)
+    ada = await guest(town, ben)
     await write_offline(ben, 201)
     impatient = ben.call("topic.sync", sent=True, timeout_ms=1)
     results = await gather(impatient, *(ben.call("topic.sync", sent=True) for _ in range(2)))

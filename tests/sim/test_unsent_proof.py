@@ -12,13 +12,11 @@ from kukuri_sidecar.node.replication import unsent as unsent_module
 from kukuri_sidecar.node.replication.service import LAST_SEND_S
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
-from peers import released
 from sim.family import count, founder, guest, send
 from sim.timeline import Device
 from sim.town.keeper import serve
 from sim.town.laptop import SHUTDOWN_S
 from sim.town.stories import WAYS
-from sim.town.system import released_program
 from sim.town.town import in_town
 
 ENDS = {
@@ -60,14 +58,11 @@ async def keeper_of(town, ada, **limits):
     return keeper
 
 
-@pytest.mark.parametrize("who", ["member", "keeper", pytest.param("for 0.7.0", marks=pytest.mark.long)])
+@pytest.mark.parametrize("who", ["member", "keeper"])
 @in_town
 async def test_a_neighbour_with_a_full_disk_counts_only_once_it_has_saved(town, monkeypatch, who):
     ada = await founder(town)
-    if who == "for 0.7.0":
-        ada, ben = await guest(town, ada, program=released_program(released.NINTH)), ada
-    else:
-        ben = await (guest if who == "member" else keeper_of)(town, ada)
+    ben = await (guest if who == "member" else keeper_of)(town, ada)
     for at in range(40):  # So that outlines have fingerprints.
         await send(ada, at)
     assert not await unsent(ada, 5_000)

@@ -13,7 +13,6 @@ import pytest
 from kits.commands import running
 from kukuri_sidecar.terminal import local_service
 from kukuri_sidecar.terminal.decoding import UnusableInput
-from peers import released
 from peers.sidecar import DEADLINE_S, ROOT
 
 INVITATION = r"kukuritopic\w+"
@@ -145,7 +144,7 @@ def test_vite_with_the_plugin_is_refused_also_in_the_place_of_another_server(tmp
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("case", ["base", "no socket", "https", "0.3.0", "0.4.0"])
+@pytest.mark.parametrize("case", ["base", "no socket", "https"])
 def test_the_plugin_is_recognised(tmp_path, case):
     port, pem = free_port(), str(tmp_path / "key.pem")
     settings = {"base": {"base": "/app/"}, "no socket": {"server": {"ws": False}}, "https": {"pem": pem}}
@@ -154,8 +153,7 @@ def test_the_plugin_is_recognised(tmp_path, case):
             pytest.skip("it needs openssl")
         line = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost"]
         subprocess.run([*line, "-keyout", pem, "-out", pem], check=True, capture_output=True)
-    commit = {"0.3.0": released.FIFTH, "0.4.0": released.SIXTH}.get(case)
-    with vite(tmp_path, port, released.folder_of(commit) if commit else ROOT, **settings.get(case, {})):
+    with vite(tmp_path, port, **settings.get(case, {})):
         assert local_service.kind_at(("127.0.0.1", port)) == "vite_with_plugin"
 
 

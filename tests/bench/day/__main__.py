@@ -1,4 +1,4 @@
-"""A laptop's ordinary day behind a router, beside earlier releases. Linux, root.
+"""A laptop's ordinary day behind a router, beside the last release. Linux, root.
 
     make day ARGS="--only meeting --match 'waking, no relay' --wakings 3 --source --no-released"
 
@@ -17,7 +17,7 @@ import anyio
 
 from bench.day import lines, meeting, start, traffic, transfers
 from bench.day.cases import Case, shown
-from bench.day.town import BEFORE_LINES, OURS, RELEASED, open_town
+from bench.day.town import OURS, RELEASED, open_town
 from bench.rows import table
 from peers import released
 from peers.sidecar import command
@@ -70,7 +70,11 @@ def main() -> int:
     add("--only", nargs="+", choices=PARTS, default=PARTS, help="these parts")
     add("--match", default="", metavar="REGEX", help="only the rows whose name matches")
     add("--source", action="store_true", help="run ours from source instead of the frozen program")
-    add("--no-released", action="store_true", help="leave out the comparison; friends on 0.3.0 stay")
+    add(
+        "--no-released",
+        action="store_true",
+        help="leave out the comparison; friends who run the release stay",
+    )
     add("--settle", type=float, default=300, metavar="S", help="wait before traffic is counted; default 300")
     add("--window", type=float, default=3600, metavar="S", help="count bytes so long; default 3600")
     add("--away", type=float, default=150, metavar="S", help="the shortest absence; default 150")
@@ -78,12 +82,11 @@ def main() -> int:
     add("--logs", type=Path, metavar="DIR", help="keep each sidecar's debug log and events there")
     options = parser.parse_args()
     versions = (OURS,) if options.no_released else (OURS, RELEASED)
-    on_lines = (OURS,) if options.no_released else (OURS, BEFORE_LINES)
     parts = {
         "traffic": traffic.cases(options.settle, options.window),
         "start": start.cases(versions, START_S),
         "meeting": meeting.cases(versions, options.away, options.wakings),
-        "lines": [*transfers.cases(on_lines), *lines.cases(on_lines)],
+        "lines": [*transfers.cases(versions), *lines.cases(versions)],
     }
     chosen = {
         name: [case for case in parts[name] if re.search(options.match, str(case))] for name in options.only
@@ -92,9 +95,8 @@ def main() -> int:
     if not cases:
         parser.error("no row matches")
     programs: dict[str, Sequence[str]] = {OURS: command(frozen=not options.source)}
-    for version, commit in ((RELEASED, released.FIFTH), (BEFORE_LINES, released.SEVENTH)):
-        if any(version in case.version for case in cases):
-            programs[version] = released.command(frozen=True, commit=commit)
+    if any(RELEASED in case.version for case in cases):
+        programs[RELEASED] = released.command(frozen=True)
     if options.logs:
         options.logs.mkdir(parents=True, exist_ok=True)
     print(f"{len(cases)} cases; meetings and lines take some minutes, and traffic an hour", file=sys.stderr)

@@ -44,9 +44,6 @@ def cases(versions: Sequence[str], away_s: float, wakings: int) -> Iterator[Case
         budgets: dict[str, float | None] = {SECONDS: QUICK_S if has_relay and kind not in FAULTS else SLOW_S}
         if kind == WAKING:
             budgets[CPU] = MOST_CPU_PERCENT if version == OURS else None
-        if (kind, version) == (WAKING, MIXED):
-            # 0.3.0 may wake believing that it is connected, and then only a nudge at its relay reaches it.
-            budgets[SECONDS] = SLOW_S if has_relay else None
         repeats = wakings if (kind, has_relay, version) == (WAKING, False, OURS) else 1
         name = f"{kind}, {'with' if has_relay else 'no'} relay"
         yield Case(name, version, budgets, partial(measure, kind, has_relay, away_s), repeats)

@@ -18,11 +18,11 @@ import anyio
 
 from lab.internet import NETWORK
 from lab.net import Host, Lab, lab
+from peers.released import LAST_VERSION
 from peers.serve import serving
 from peers.sidecar import LOOPBACK, Json, RpcError, Sidecar, sidecar
 
-OURS, RELEASED = "ours", "0.3.0"
-BEFORE_LINES = "0.5.0"  # the last release that did not adapt to slow lines
+OURS, RELEASED = "ours", LAST_VERSION
 RTT_S = 0.04
 PORT = 40_000
 SET_UP_S = 120.0  # for first meetings, which are not timed

@@ -192,15 +192,12 @@ def unusual():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "commit", released.ALL[released.ALL.index(released.FOURTH) :], ids=lambda one: one[:7]
-)
-def test_releases_take_such_a_share_the_spare_devices_and_the_demotion(unusual, commit):
+def test_the_last_release_takes_such_a_share_the_spare_devices_and_the_demotion(unusual):
     *earlier, demotion = contents(unusual)
     result = subprocess.run(
         [sys.executable, "-c", READER, demotion.hex()],
         input=" ".join(one.hex() for one in (unusual.log.group_id, unusual.device.endpoint_id, *earlier)),
-        env=os.environ | {"PYTHONPATH": released.python_path(released.folder_of(commit))},
+        env=os.environ | {"PYTHONPATH": released.python_path(released.folder_of())},
         stdout=subprocess.PIPE,
         text=True,
         check=True,

@@ -16,7 +16,6 @@ from collections import Counter, defaultdict
 from functools import partial
 from statistics import median
 
-from peers import released
 from sim.town import bad_lines, lives, long_logs, moderation_lives, quiet, stories, traffic
 from sim.town.system import OURS, released_program
 
@@ -88,8 +87,8 @@ def report_logs(pool, seeds, is_verbose):
 
 
 def moderate(seed):
-    """Odd seeds have a member and a keeper of 0.8.0, and two of three seeds have further events."""
-    release = released_program(released.TENTH) if seed % 2 else None
+    """Odd seeds have a member and a keeper of the last release, and two of three have further events."""
+    release = released_program() if seed % 2 else None
     try:
         return dict(moderation_lives.tell(seed, seed % 3, release)), None
     except Exception:
@@ -130,7 +129,7 @@ def main():
     add("--first", type=int, default=0, metavar="SEED", help="the first story's seed")
     add("-v", action="store_true", help="also print the stories that keep their times")
     add("--match", default="", metavar="REGEX", help="only the rows of traffic whose name matches")
-    add("--released", action="store_true", help="count the traffic of version 0.4.0 instead")
+    add("--released", action="store_true", help="count the traffic of the last release instead")
     add("--workers", type=int, default=os.cpu_count(), metavar="N", help="default: one for each core")
     options = parser.parse_args()
     if {*options.only} - {"logs", "lives", "moderation"}:

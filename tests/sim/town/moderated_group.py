@@ -43,10 +43,6 @@ class Member(Device):
         return self.name
 
     @property
-    def is_old(self):
-        return self.laptop.program is not OURS
-
-    @property
     def log(self):
         return self.laptop.sidecar.node.groups.open[bytes.fromhex(self.topic_id)].group.log
 
@@ -292,9 +288,8 @@ class ModeratedGroup:
             return
         self.tell(f"{device} writes {text}: {ruling or 'done'}")
         verdicts = {one.forbids(device.who, kind, receiver) for one in (view, self.view(device))}
-        assert device.is_old or ruling in verdicts, f"6: {device} answers {ruling} to {text}, not {verdicts}"
+        assert ruling in verdicts, f"6: {device} answers {ruling} to {text}, not {verdicts}"
         self.seen[f"refused as {ruling}" if ruling else kind] += 1
-        self.seen["a release ignores a ruling"] += device.is_old and None not in verdicts
 
     async def mark_read(self, device):
         before = await checks.stored(device)

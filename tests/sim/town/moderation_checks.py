@@ -14,9 +14,10 @@ def session(message):
 
 
 async def stored(device):
-    """Return the public and private messages by id. A release shows the hidden ones anyway."""
-    extra = {} if device.is_old else {"with_hidden": True}
-    pages = [await listed(device, limit=64, with_person=private, **extra) for private in (None, True)]
+    """Return the public and private messages by id."""
+    pages = [
+        await listed(device, limit=64, with_person=private, with_hidden=True) for private in (None, True)
+    ]
     return {one["message_id"]: one for page in pages for one in page}
 
 
@@ -35,14 +36,13 @@ async def of_rulings(life, device):
             yield f"3: at {device}, {life.name(person)} is hidden and in the group"
     members = set(filter(view.is_in, life.persons))
     if wrong := members ^ people.keys():
-        yield f"{8 if device.is_old else 1}: {device} is wrong on whether {[*map(life.name, wrong)]} are in"
-    if not device.is_old:
-        wanted = {one: (view.role(one), view.is_read_only(one)) for one in people}
-        for person, one in people.items():
-            if (one["role"], one["read_only"]) != wanted[person]:
-                yield f"1: {device} shows {life.name(person)} as {one}, and not as {wanted[person]}"
-        if (shown["admins_only"], set(shown["hidden"])) != (view.admins_only, view.hidden):
-            yield f"1: {device} shows admins_only {shown['admins_only']} and hides {shown['hidden']}"
+        yield f"1: {device} is wrong on whether {[*map(life.name, wrong)]} are in"
+    wanted = {one: (view.role(one), view.is_read_only(one)) for one in people}
+    for person, one in people.items():
+        if (one["role"], one["read_only"]) != wanted[person]:
+            yield f"1: {device} shows {life.name(person)} as {one}, and not as {wanted[person]}"
+    if (shown["admins_only"], set(shown["hidden"])) != (view.admins_only, view.hidden):
+        yield f"1: {device} shows admins_only {shown['admins_only']} and hides {shown['hidden']}"
 
 
 async def of_records(life):
@@ -72,7 +72,7 @@ async def of_storage(life, device, messages):
 
 
 async def of_pages(life, device, messages):
-    hidden = set() if device.is_old else life.view(device).hidden
+    hidden = life.view(device).hidden
     sent = {name: life.sent[name] for name in messages if name in life.sent}
     for name, one in sent.items():
         if bool(messages[name].get("hidden")) != (one.person in hidden):
@@ -81,10 +81,9 @@ async def of_pages(life, device, messages):
     for name, rows in _rows({key: one for key, one in sent.items() if one.person not in hidden}).items():
         filters = CURSORS[name]
         page = {one["message_id"]: tally(one) for one in await listed(device, limit=64, **filters)}
-        # A release does not give again what a later version has reported as retracted.
         for what, found in {
             "page": page,
-            "cursor": rows if device.is_old else device.reader.sums[name],
+            "cursor": device.reader.sums[name],
         }.items():
             if wrong := [one for one in found | rows if found.get(one) != rows.get(one)]:
                 yield f"4: {device}'s {what} '{name}' is wrong on {[life.sent[one].data for one in wrong]}"

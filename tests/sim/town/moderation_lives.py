@@ -95,7 +95,7 @@ class Life(ModeratedGroup):
     async def rule_apart(self):
         """Both admins rule on the same few persons, while the members write."""
         await self._reinstate_ben()
-        persons = [(await self._victim()).who, self.dee.who, *(one.who for one in self.devices if one.is_old)]
+        persons = [(await self._victim()).who, self.dee.who]
         async with self._apart():
             for _ in range(3):
                 person, method = self.rng.choice(persons), self.rng.choice(("read_only", "admins_only"))
@@ -199,8 +199,6 @@ class Life(ModeratedGroup):
             await self.rest()
             assert person not in self.view(self.ada).hidden
         await self.remove(self.ada, self.dee.who, hides=True)
-        for old in [one for one in self.devices if one.is_old]:
-            await self._ignore_a_ruling(old)
 
     # --- their parts ----------------------------------------------------------------------------------------
 
@@ -216,7 +214,7 @@ class Life(ModeratedGroup):
     async def _victim(self):
         """Return a plain member whom the rest of the life can do without."""
         core = (self.ada, self.ben, self.dee, self.phone)
-        if spare := [one for one in self.devices if one not in core and not one.is_old]:
+        if spare := [one for one in self.devices if one not in core]:
             await self.set_role((victim := self.rng.choice(spare)).who, "member")
         else:
             await self._ask(victim := await self.newcomer("Sam"), self.ada)
@@ -224,15 +222,6 @@ class Life(ModeratedGroup):
             await self.settle_in(victim)
         await sleep(1)
         return victim
-
-    async def _ignore_a_ruling(self, old):
-        """A release posts although it is read-only, and removal with hiding is the remedy."""
-        await self.set_role(old.who, "member")
-        await self.set_read_only(self.ada, old.who, True)
-        await self.rest()
-        await self.write(old, "post")
-        await self.rest()
-        await self.remove(self.ada, old.who, hides=True)
 
     async def _reinstate_ben(self):
         await self.set_role(self.ben.who, "admin")
@@ -307,11 +296,9 @@ class Life(ModeratedGroup):
         """Yield an admin, whose act meets another device in trouble. The troubles take turns."""
         is_ben_admin = self.view(self.ada).role(self.ben.who) == "admin"
         admin = self.rng.choice([self.ada, self.ben][: 1 + is_ben_admin])
-        device = self.rng.choice(
-            [one for one in self.devices if one not in (admin, spared) and not one.is_old]
-        )
+        device = self.rng.choice([one for one in self.devices if one not in (admin, spared)])
         if not self.mishaps:
-            self.mishaps = [self._killed, self._restored, *[self._downgraded] * bool(self.release)]
+            self.mishaps = [self._killed, self._restored]
             self.rng.shuffle(self.mishaps)
         mishap = self.mishaps.pop()
         self.tell(f"{device} is{mishap.__name__.replace('_', ' ')}")
@@ -353,20 +340,6 @@ class Life(ModeratedGroup):
         await self.read_anew(device)
         self.seen["restored"] += 1
 
-    @asynccontextmanager
-    async def _downgraded(self, device):
-        await self._run_as(device, self.release)
-        yield
-        await self.rest()
-        await self._run_as(device, OURS)
-        self.seen["downgraded"] += 1
-
-    async def _run_as(self, device, program):
-        await device.laptop.quit()
-        device.laptop.program = program
-        await device.laptop.start()
-        await device.reader.follow()
-
     def _count_conflicts(self):
         view = self.view(self.ada)
         self.seen["a void act"] = sum(not view.counts(one) for one in self.acts)
@@ -378,7 +351,7 @@ class Life(ModeratedGroup):
 
 
 def tell(seed, extras=0, release=None, events=EVENTS):
-    """Return what has happened in this seed's life. ``release`` adds a member, a keeper and a downgrade."""
+    """Return what has happened in this seed's life. ``release`` adds a member and a keeper who run it."""
 
     async def story(town):
         life = Life(town, release)
@@ -391,5 +364,6 @@ def tell(seed, extras=0, release=None, events=EVENTS):
 
     with pytest.MonkeyPatch.context() as patch:
         for name, value in SMALL.items():
-            patch.setattr(f"{OURS.package}.{name}", value)
+            for program in filter(None, (OURS, release)):
+                patch.setattr(f"{program.package}.{name}", value)
         return run(story, seed)

@@ -3,7 +3,6 @@
 from asyncio import sleep
 
 from kukuri_sidecar.node.rendezvous.resting import AWAKE_S
-from peers import released
 from sim.town.stories import AT_ONCE_S, HOURS, SOON_S, WAYS, Meeting
 from sim.town.system import OURS, released_program
 from sim.town.town import run
@@ -65,12 +64,13 @@ class Story:
             WAYS.get(self._who),
             router=rng.choice(routers),
             ahead_s=rng.choice((0, 0, -3_600, 3_600)),
-            program=released_program(released.SEVENTH) if self._is_released else OURS,
+            program=released_program() if self._is_released else OURS,
         )
 
     def __str__(self):
         return (
-            f"{self._who}{' on 0.5.0' * self._is_released}{' at a keeper' * self._has_keeper}; {self.ways}; "
+            f"{self._who}{' on the release' * self._is_released}"
+            f"{' at a keeper' * self._has_keeper}; {self.ways}; "
             f"{self._days} days, hour {self._hour}: {self.meetings[0].took_s:.1f} s{' LATE' * len(self.late)}"
         )
 
@@ -110,7 +110,7 @@ class Story:
         founder, role = town.laptop(), "keeper" if self._has_keeper else "member"
         if self._who == "invited now":
             topic_id = await found(town, waiter, founder)
-        elif self._who == "never met" and not self._is_released:
+        elif self._who == "never met":
             topic_id = await self._admit_apart(founder, role)
         else:
             topic_id = await found(town, founder)
@@ -120,8 +120,6 @@ class Story:
                 way_in = await founder.invite(topic_id)
             else:
                 await admit(town, topic_id, founder, visitor)
-            if self._who == "never met":  # 0.5.0 needs one of the two to have heard of the other.
-                await visitor.quit()
             await admit(town, topic_id, founder, waiter, role)
         for laptop in town.laptops:
             if laptop is visitor and self._who == "waking":

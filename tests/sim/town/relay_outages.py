@@ -162,7 +162,7 @@ async def crowd(town, program, down_s, users=50):
 
 def main():
     for down_s in (0.0, 5.0, inf):
-        for name, program in (("ours", OURS), (released.LAST_VERSION, released_program(released.LAST))):
+        for name, program in (("ours", OURS), (released.LAST_VERSION, released_program())):
             print(f"down for {down_s} s, {name}:", run(crowd, 0, program, down_s), flush=True)
 
 

@@ -9,7 +9,7 @@ from sim.town.streams import Streams
 from sim.town.system import OURS, released_program
 from sim.town.town import run
 
-WITH_RELEASE_EVERY = 5  # In every fifth story, one of the friends runs 0.4.0.
+WITH_RELEASE_EVERY = 5  # In every fifth story, one of the friends runs the last release.
 WITH_STREAMS_EVERY = 3  # The others have none, as a stream's probes also help its friends to meet.
 STORY_S = 1_200.0
 SOON_S, AT_ONCE_S = 30.0, 10.0
@@ -65,8 +65,6 @@ class Story:
         if has_churn := rng.random() < 0.5:
             town.dht.start_churn()
         spread_s = rng.choice((0, 60, 3_600))
-        if with_release and self.ways == "no relay":  # 0.4.0 polls only the key of its own clock.
-            spread_s = min(spread_s, 1_800)
         for number in range(rng.choice((2, 3, 3, 4))):
             program = released_program() if with_release and number == 1 else OURS
             ahead_s = spread_s * (rng.uniform(-1, 1) if number > 1 else (-1) ** number)
@@ -77,7 +75,7 @@ class Story:
         routers = ", ".join(one.router.kind for one in town.laptops)
         self.title = (
             f"{self.ways}; {len(self.rooms)} rooms; {routers}; hour {hour}, clocks ±{spread_s} s"
-            f"{'; churn' * has_churn}{'; with 0.4.0' * with_release}{'; with streams' * with_streams}"
+            f"{'; churn' * has_churn}{'; with the release' * with_release}{'; with streams' * with_streams}"
         )
 
     def __str__(self):

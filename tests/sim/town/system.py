@@ -51,7 +51,7 @@ OURS = Program("kukuri_sidecar")
 
 @cache
 def released_program():
-    """Load the last release and the aioquic that it insists on under other names, so that they run beside ours."""
+    """Load the last release and its own aioquic under other names, so that they run beside ours."""
     folder, suffix = released.folder_of(), f"_{released.LAST[:7]}"
     parents = {"kukuri_sidecar": folder / "sidecar"}
     if library := released.other_versions(folder).get("aioquic"):
