@@ -1,4 +1,4 @@
-"""A file outlasts the time in which nothing seems to name it, also through a released version."""
+"""A file outlasts the time in which nothing seems to name it."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Groups on real processes: invitations, every feature of a room, kills and released versions."""
+"""Groups on real processes: invitations, every feature of a room, and kills."""
 
 import shutil
 from contextlib import AsyncExitStack

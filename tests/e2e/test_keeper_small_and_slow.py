@@ -1,4 +1,4 @@
-"""A keeper with a small disk, members on slow lines, and peers of 0.2.0."""
+"""A keeper with a small disk, and members on slow lines."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Shared state as hosts see it: through kills, keepers, a new key and released sidecars."""
+"""Shared state as hosts see it: through kills, keepers and a new key."""
 
 import shutil
 

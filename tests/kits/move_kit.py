@@ -4,7 +4,6 @@ from asyncio import gather, sleep
 from base64 import b64decode, b64encode
 
 from kits.account_kit import get, group, start
-from sim.town.system import OURS
 
 
 def b64(data):
@@ -31,8 +30,8 @@ async def private(laptop, topic):
     return [b64decode(one["payload_b64"]).decode() for one in page["messages"]]
 
 
-async def diary(town, notes=1, program=OURS, **options):
-    old, new = await gather(start(town, program=program), start(town))
+async def diary(town, notes=1, **options):
+    old, new = await gather(start(town), start(town))
     topic = await group(old, "diary")
     for number in range(notes):
         await say(old, topic, f"{number:2000}")

@@ -54,9 +54,9 @@ def told(device, type_):
 class Scene:
     """Ada is the admin, Ben a member, and Sam the spammer. ``sent`` has author, receiver and data by id."""
 
-    async def begin(self, town, *, reader="ben", program=None):
+    async def begin(self, town, *, reader="ben"):
         self.ada = await founder(town)
-        self.ben = await guest(town, self.ada, **({"program": program} if program else {}))
+        self.ben = await guest(town, self.ada)
         self.sam = await guest(town, self.ada)
         for one in (self.ben, self.sam):
             one.who = (await one.call("group.members"))["person"]

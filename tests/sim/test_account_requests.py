@@ -8,13 +8,12 @@ import pytest
 from kits.account_kit import get, group, link, members, restart, sees, shows, start, until
 from kits.door_kit import apply, connected, decide, door, has, lists
 from kukuri_sidecar.events import GroupChangedEvent
-from sim.town.system import OURS
 from sim.town.town import in_town
 
 
-async def cast(town, first=OURS, second=OURS):
+async def cast(town):
     """Ada's group has an invitation, and the phone and the laptop share an account."""
-    ada, phone, laptop = [await start(town, program=one) for one in (OURS, first, second)]
+    ada, phone, laptop = [await start(town) for _ in range(3)]
     await phone.call("account.create", name="Phone")
     await link(phone, laptop)
     topic = await group(ada, "club")

@@ -388,7 +388,7 @@ async def test_a_node_in_keepers_that_is_no_keeper_gets_no_invitation_and_is_ser
     ben.info = await ben.call("node.info")
     topic = await create(ada := await app(town, ben))
     await sleep(30)
-    assert (await invitations(ada, topic), await findings(ada, topic)) == ([], ["keeper_unreachable"])
+    assert (await invitations(ada, topic), await findings(ada, topic)) == ([], ["keeper_refused"])
     await ada.call("config.set", patch={"keepers": [(served := await open_keeper(town)).address]})
     await bring(ada, await gets(ada, topic, served), ben)
     await sleep(5)

@@ -543,6 +543,3 @@ async def test_a_refused_link_of_the_account_does_not_replace_a_new_request(town
 
 def test_five_applicants_delay_no_guest():
     assert run(applicants.story, 0, 5, 40).broken() == []
-
-
-# --- beside 0.8.0 ------------------------------------------------------------------------------------------

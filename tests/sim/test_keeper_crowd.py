@@ -1,4 +1,4 @@
-"""Many users after a keeper's loss, and enrolment between this version and 0.7.0."""
+"""Many users after a keeper's loss, and enrolment between this version and the last release."""
 
 from asyncio import sleep
 

@@ -1,4 +1,4 @@
-"""A few of the lives of `make town`, and proof that their model notices the faults of 0.6.0 and 0.7.0."""
+"""A few of the lives of `make town`, and scripted ones that are hard."""
 
 import pytest
 

@@ -9,7 +9,6 @@ from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 from kukuri_sidecar.wire import read_mark
 from sim.family import count, founder, guest, send
 from sim.mark_costs import age
-from sim.town.system import OURS
 from sim.town.town import in_town
 
 
@@ -40,9 +39,8 @@ async def read_one(reader, author, pause_s=2):
     await reader.call("topic.mark_read")
 
 
-async def restart(device, program):
+async def restart(device):
     await device.laptop.quit()
-    device.laptop.program = program
     await device.laptop.start()
     await sleep(10)
 
@@ -58,7 +56,7 @@ async def test_a_message_written_offline_is_unread_after_many_starts_of_others(t
     await read_one(ada, ben)
     await sleep(2)
     assert await unread(phone) == 0
-    await restart(ada, OURS)
+    await restart(ada)
     cem.laptop.router.is_up = True
     await sleep(60)
     assert [await unread(one) for one in (ada, phone)] == [2, 2]
@@ -145,7 +143,7 @@ async def test_a_shared_mark_does_not_show_who_could_open_a_private_message(town
     written = []
     for device in (ada, cem):
         await device.call("topic.mark_read")
-        await restart(device, OURS)
+        await restart(device)
         with device.laptop._running():
             marks = history_of(device).part(ReadMarks)
             written += marks.sharing.written(marks._key("", False))

@@ -14,10 +14,11 @@ from tempfile import TemporaryDirectory
 from traceback import format_exc
 
 from kits.account_kit import get, members, standings, start_with_own_key
+from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.node.backup.restoring import restore
 from sim.town import expectations as expect
 from sim.town.expectations import Broken, Person, Room, attempt
 from sim.town.mishaps import Mishaps
-from sim.town.system import OURS
 from sim.town.town import memory_disk, run
 
 EVENTS = 4
@@ -30,8 +31,8 @@ GLANCES = 0.3  # After this share of its everyday writes, a random life asks whe
 
 
 class Life(Mishaps):
-    def __init__(self, town, program, folder):
-        self.town, self.rng, self.program = town, town.rng, program
+    def __init__(self, town, folder):
+        self.town, self.rng = town, town.rng
         self.people = self.ada, self.ben = Person("Ada"), Person("Ben")
         self.rooms, self.told = [], []
         self.aftermaths, self.folder = [], folder  # The folder outlasts the town.
@@ -142,8 +143,7 @@ class Life(Mishaps):
     async def retires(self, person, unheard=False):
         old, new = person.devices[0], person.devices[-1]
         async with self._friend_away(person, unheard):
-            if "account.fetch" in self.program.module("rpc.methods").contract():
-                await self._fetch(person, old, new)
+            await self._fetch(person, old, new)
             for room in self._rooms_of(person):
                 room.inherit(old, new)
                 await old.call("topic.leave", topic_id=room.id)
@@ -287,18 +287,17 @@ class Life(Mishaps):
         return [one for one in self.rooms if person in one.ids]
 
     async def _buy(self, person, backup=None, password=None, **options):
-        device = self.town.laptop(CONFIG, router="none", program=self.program)
+        device = self.town.laptop(CONFIG, router="none")
         device.name = f"{person.name[0]}{len(self.town.laptops)}"
         device.never_in = {one.id for one in self.rooms if person not in one.ids}
         self._maybe_seal(device)
         if backup:
-            restore = self.program.module("node.backup.restoring").restore
             restore(backup, device._profile, password, lambda *_: None, **options, **device.options)
         await start_with_own_key(device)
         return device
 
     def _maybe_seal(self, device):
-        if self.program is OURS and self._keychain.random() < 0.5:
+        if self._keychain.random() < 0.5:
             device.options.setdefault("storage_key", self._keychain.randbytes(32))
 
     async def _unlock(self, person, device):
@@ -527,16 +526,16 @@ def _b64(text):
     return b64encode(text.encode()).decode()
 
 
-def tell(seed, script=Life.live, program=OURS):
+def tell(seed, script=Life.live):
     """Return the events of this seed's life, and the promise that it has broken or None."""
 
     async def story(town, folder):
-        life, broken = Life(town, program, folder), None
+        life, broken = Life(town, folder), None
         try:
             await life.begin()
             await script(life)
             await life.end()
-        except (Broken, program.module("errors").SidecarError) as error:
+        except (Broken, SidecarError) as error:
             broken = f"{type(error).__name__}: {error}"
         return life, broken
 
