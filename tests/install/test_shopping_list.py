@@ -19,7 +19,7 @@ from install.projects import EmptyProject, Terminal
 from kits.cases import slow
 from kits.pidfd import pidfd_open
 from kukuri_sidecar.wire.keys import SecretKey
-from life.hosts import Clock, Product
+from life.hosts import Clock
 from peers.sidecar import DEADLINE_S, ROOT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh and signals")]
@@ -99,7 +99,7 @@ def test_a_family_keeps_its_list_for_a_year(
     monkeypatch.setattr("install.projects.PATIENCE_S", 500)  # The programs live as long as the test.
     node, python = "node list.mjs", "python list.py"
     clock = Clock(tmp_path / "clock")
-    command = Product().command(clock)
+    command = clock.command()
     with TestNetwork(command) as network, ExitStack() as always_on:
         family = Family(tmp_path / "family", network, command)
         with family.device(python, "cy") as cy:
