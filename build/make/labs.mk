@@ -53,7 +53,7 @@ faults: $(CAN_TEST) ## break one thing after the other in a lab: does `doctor` n
 	$(PY) -m pytest -s -m slow tests/e2e/test_diagnostics.py
 
 mistakes: $(CAN_TEST) ## make the usual mistakes with rooms: does the first finding name each?
-	$(PY) -m pytest -s -m "" tests/e2e/test_mistakes.py tests/compat/test_released_and_settings.py
+	$(PY) -m pytest -s -m "" tests/e2e/test_mistakes.py
 
 adversary: $(CAN_TEST) $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks on a sidecar and on a Rust node, and what honest peers notice (root)
 	@build/need.sh cargo

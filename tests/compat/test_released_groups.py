@@ -1,173 +1,134 @@
-"""Groups with members and profiles of 0.2.0, which erases what a removal's marks leave out."""
+"""Members with the last release and with ours share a group. Each version takes each part in turn."""
 
-from functools import partial
+import json
+from base64 import b64decode
 
 import pytest
 
-from e2e.groups import (
-    bring,
-    create,
-    enter,
-    entries,
-    invite,
-    lists,
-    pause,
-    put,
-    reads,
-    roles,
-    say,
-    shows,
-    synced,
-)
-from e2e.hosts import peer_info, until
-from kukuri_sidecar.proto.history.repeats import COPIES
+from compat.kit import both_ways, pair, tells
+from e2e.groups import bring, create, lists, put, reads, say, shows
+from e2e.hosts import refused, until
+from e2e.kept_files import fetch, share, share_private
+from e2e.private_messages import has_private, person, stores, whisper
+from kits import stream_kit
 from peers import released
 from peers.sidecar import node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.long]
-old_node = partial(released.node, commit=released.FOURTH)
-LARGE = bytes(50_000)
+pytestmark = [pytest.mark.anyio, pytest.mark.long, both_ways]
 
 
-async def resume(host, topic, *others):
-    await host.call("topic.join", topic_id=topic, bootstrap=[one.address for one in others])
+async def posts(host, topic):
+    page = await host.call("topic.history", topic_id=topic, folded=True)
+    return [
+        (json.loads(b64decode(row["payload_b64"])), [one["emoji"] for one in row.get("reactions", ())])
+        for row in page["messages"]
+    ]
 
 
-async def doubts(host, topic):
-    return [one["endpoint_id"] for one in (await host.call("group.members", topic_id=topic))["in_doubt"]]
-
-
-async def bytes_out(host):
-    return (await host.call("metrics.get"))["gossip"]["bytes_out"]
-
-
-async def is_complete(host, topic):
-    return (await host.call("topic.sync", topic_id=topic, timeout_ms=1_000))["complete"]
-
-
-async def stands(host, topic, standing):
-    async def is_so():
-        return (await host.call("group.members", topic_id=topic))["standing"] == standing
-
-    await until(is_so, standing)
-
-
-async def remove_unseen(ada, ben, eve):
-    """Ada removes Eve while she is away, and Eve then writes to Ben, who does not know it yet."""
-    topic = await create(ada)
-    for host in (ben, eve):
-        await bring(ada, topic, host)
-    await resume(eve, topic, ben)
-    await pause(ada, topic)
-    await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
-    await put(ben, topic, a=b"ben", b=b"ben")
-    await shows(eve, topic, a=b"ben", b=b"ben")
-    await say(eve, topic, b"late")
-    await put(eve, topic, a=LARGE)
-    await reads(ben, topic, b"late")
-    await shows(ben, topic, a=LARGE, b=b"ben")
-    await pause(eve, topic)
-    await resume(ada, topic, ben)
-    await lists(ben, topic, {ada: "owner", ben: "member"})
-    return topic
-
-
-@pytest.mark.parametrize("commit", released.WITH_GROUPS, ids=lambda commit: commit[:7])
-async def test_our_removal_erases_nothing_at_an_old_member(commit):
-    async with node() as ada, old_node(commit=commit) as ben, node() as eve:
-        topic = await remove_unseen(ada, ben, eve)
-        await say(ada, topic, b"after")
-        for host in (ada, ben):
-            await reads(host, topic, b"late", b"after")
-            await shows(host, topic, a=LARGE, b=b"ben")
-
-
-async def test_an_upgrade_brings_back_what_narrow_marks_left_out(tmp_path):
-    async with node() as ben, node() as eve:
-        async with old_node(data_dir=str(tmp_path)) as ada:
-            topic = await remove_unseen(ada, ben, eve)
-            await say(ben, topic, b"after")
-            await reads(ada, topic, b"after")
-            assert await entries(ada, topic) == {}
-        async with node(data_dir=str(tmp_path)) as ada:
-            await resume(ada, topic, ben)
-            await lists(ada, topic, {ada: "owner", ben: "member"})
-            await reads(ada, topic, b"late", b"after")
-            await shows(ada, topic, a=LARGE, b=b"ben")
-
-
-async def test_an_old_member_stops_getting_what_it_refuses_until_it_can_take_it():
-    async with old_node() as ada, node() as ben, node() as eve:
-        topic = await remove_unseen(ada, ben, eve)
-        # Ada retries Ben's write, whose successor she refuses, and is complete once it no longer comes.
-        await until(partial(is_complete, ada, topic), "the end of the retries", 60)
-        assert await bytes_out(ben) // len(LARGE) <= COPIES
-        await put(ben, topic, a=b"again")
-        await shows(ada, topic, a=b"again", b=b"ben")
-        assert (await peer_info(ada, ben.endpoint_id))["faults"] == {}
-
-
-async def test_an_upgrade_settles_no_doubt_and_an_old_member_stores_the_decision(tmp_path):
-    async with old_node() as ben, node() as cem:
-        async with old_node(data_dir=str(tmp_path)) as ada, node() as eve:
-            topic = await create(ada)
-            invitation = await invite(ada, topic, uses=50)
-            for host in (eve, ben):
-                await enter(host, invitation)
-            for host in (ada, eve):
-                await pause(host, topic)
-            await enter(cem, invitation, ben.address)
-            await say(cem, topic, b"cem")
-            await reads(ben, topic, b"cem")
-            await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
-            await resume(ada, topic, ben)
-            await reads(ben, topic)
-            await stands(cem, topic, "in_doubt")
-            await synced(ada, topic)
-        async with node(data_dir=str(tmp_path)) as ada:
-            await resume(ada, topic, ben)
-            await synced(ada, topic)
-            assert await doubts(ada, topic) == [cem.endpoint_id]
-            await ada.call("group.confirm", topic_id=topic, endpoint_id=cem.endpoint_id)
-            await resume(cem, topic, ada)
-            await stands(cem, topic, "active")
-            sent = await say(cem, topic, b"back")
-            await ada.wait("topic.message", message_id=sent["message_id"], author_seq=1)
-            await reads(ada, topic, b"cem", b"back")
-            await talks_on(ada, ben, topic)
-
-
-async def test_an_old_member_stores_an_invitation_through_the_log():
-    async with node() as ada, old_node() as ben, node() as cem, node() as eve:
+@pytest.mark.last_release
+async def test_they_share_messages_state_and_files_also_privately(first):
+    async with pair(first) as (ada, ben), node() as third, released.node() as fourth:
         topic = await create(ada)
-        for host in (ben, cem, eve):
+        for host in (ben, third, fourth):
             await bring(ada, topic, host)
-        await ada.call("group.set_role", topic_id=topic, endpoint_id=eve.endpoint_id, role="admin")
-        await lists(eve, topic, {ada: "owner", ben: "member", cem: "member", eve: "admin"})
-        await pause(ada, topic)
-        await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
-        await resume(eve, topic, ben)
-        await eve.call("group.remove", topic_id=topic, endpoint_id=cem.endpoint_id)
-        await lists(ben, topic, {ada: "owner", ben: "member", eve: "admin"})
-        await resume(ada, topic, ben)
-        await until(partial(doubts, ada, topic), "doubt")
-        await ada.call("group.confirm", topic_id=topic, endpoint_id=cem.endpoint_id)
-        await resume(cem, topic, ada)
-        await lists(ben, topic, {ada: "owner", ben: "member", cem: "member"})
-        await stands(cem, topic, "active")
-        await say(cem, topic, b"back")
-        await reads(ben, topic, b"back")
-        await talks_on(ada, ben, topic)
+        for host, name in ((ada, "ada"), (ben, "ben")):
+            await say(host, topic, name.encode())
+            await put(host, topic, **{name: b"set"})
+        for host in (ada, ben, third, fourth):
+            await reads(host, topic, b"ada", b"ben")
+            await shows(host, topic, ada=b"set", ben=b"set")
+
+        for sender, receiver, text in ((ada, ben, b"psst"), (ben, ada, b"yes?")):
+            assert (await whisper(sender, topic, await person(receiver, topic), text))["warnings"] == []
+        for host, other in ((ada, ben), (ben, ada)):
+            await has_private(host, topic, b"psst", b"yes?", with_person=await person(other, topic))
+        for host in (third, fourth):
+            await stores(host, topic, 4)
+            await has_private(host, topic)
+
+        assert await fetch(ben, topic, await share(ada, topic, b"a photo")) == b"a photo"
+        letter = await share_private(ada, topic, await person(ben, topic), b"for Ben")
+        assert await fetch(ben, topic, letter) == b"for Ben"
 
 
-async def talks_on(owner, old, topic):
-    """The old member takes a record only if it has stored all before it."""
-    await owner.call("group.set_role", topic_id=topic, endpoint_id=old.endpoint_id, role="admin")
+async def test_edits_reactions_and_retractions_arrive(first):
+    async def both_show(*wanted):
+        async def is_so():
+            return await posts(ada, topic) == await posts(ben, topic) == list(wanted)
 
-    async def is_admin():
-        return (await roles(old, topic))[old.endpoint_id] == "admin"
+        await until(is_so, f"the posts {wanted}")
 
-    await until(is_admin, "the new role")
-    for sender, receiver in ((owner, old), (old, owner)):
-        await receiver.wait("topic.message", message_id=(await say(sender, topic, b"on"))["message_id"])
-        assert (await peer_info(receiver, sender.endpoint_id))["faults"] == {}
+    async with pair(first) as (ada, ben):
+        await bring(ada, topic := await create(ada), ben)
+        post = {"topic_id": topic, "message_id": (await say(ada, topic, b'{"text":"first"}'))["message_id"]}
+        await ben.wait("topic.message", **post)
+        for text in ("a typo", "edited"):
+            await ada.call("topic.edit", fields={"text": text}, **post)
+        await ben.call("topic.react", emoji="+", **post)
+        await both_show(({"text": "edited"}, ["+"]))
+        await ada.call("topic.retract", **post)
+        await both_show()
+
+
+async def test_one_answers_the_requests_and_streams_of_the_other(first):
+    async with pair(first) as (ada, ben), stream_kit.local() as web:
+        await bring(ada, topic := await create(ada), ben)
+        await ben.call("topic.handle", topic_id=topic, names=["quote"])
+        question = {"topic_id": topic, "endpoint_id": ben.endpoint_id, "payload_b64": "aGk="}
+        call = await ada.send("topic.request", name="quote", **question)
+        asked = await ben.wait("topic.request", name="quote", endpoint_id=ada.endpoint_id, payload_b64="aGk=")
+        await ben.call("topic.respond", request_id=asked["request_id"], payload_b64="aG8=")
+        assert await ada.answer(call) == {"payload_b64": "aG8="}
+        await refused(ada, "no_handler", "topic.request", name="other", **question)
+
+        await ben.call("stream.listen", topic_id=topic, alpn="web", **web.place)
+        door = await ada.call("stream.forward", topic_id=topic, alpn="web", peer=ben.endpoint_id)
+        await stream_kit.both_ways(*await web.pair(door), bytes(range(251)) * 8_000)
+
+
+@pytest.mark.last_release
+async def test_a_removed_member_reads_nothing_further(first):
+    async with pair(first) as (ada, ben), node() as eve, released.node() as mallory:
+        topic = await create(ada)
+        for host in (ben, eve, mallory):
+            await bring(ada, topic, host)
+        await say(ada, topic, b"before")
+        for host in (eve, mallory):
+            await reads(host, topic, b"before")
+            await ada.call("group.remove", topic_id=topic, endpoint_id=host.endpoint_id)
+            await tells(host, topic, standing="removed")
+        await lists(ben, topic, {ada: "owner", ben: "member"})
+        for host, text in ((ada, b"Ada"), (ben, b"Ben")):
+            await say(host, topic, text)
+        for host in (ada, ben):
+            await reads(host, topic, b"before", b"Ada", b"Ben")
+        for host in (eve, mallory):
+            await reads(host, topic, b"before")
+
+
+@pytest.mark.last_release
+async def test_an_applicant_is_approved_and_obeys_the_rulings(first):
+    async def is_read_only():
+        people = (await ben.call("group.members", topic_id=topic))["people"]
+        return [one["devices"] for one in people if one["read_only"]] == [[ben.endpoint_id]]
+
+    async with pair(first) as (ada, ben), node() as spammer:
+        await bring(ada, topic := await create(ada), spammer)
+        await say(spammer, topic, b"spam")
+        await reads(ada, topic, b"spam")
+        link = await ada.call("topic.invite", topic_id=topic, approval=True)
+        await ben.call("topic.join", invitation=link["invitation"], greeting="I am Ben")
+        await tells(ben, topic, request="held")
+        (request,) = (await ada.call("group.members", topic_id=topic))["join_requests"]
+        assert (request["endpoint_id"], request["greeting"]) == (ben.endpoint_id, "I am Ben")
+        await ada.call("group.approve", topic_id=topic, endpoint_id=ben.endpoint_id)
+        await tells(ben, topic, standing="active")
+        await reads(ben, topic, b"spam")
+
+        await ada.call("group.remove", topic_id=topic, endpoint_id=spammer.endpoint_id, hide_messages=True)
+        await reads(ben, topic)
+        await ada.call("group.set_read_only", topic_id=topic, endpoint_id=ben.endpoint_id, read_only=True)
+        await until(is_read_only, "the ruling")
+        await refused(ben, "not_permitted", "topic.publish", topic_id=topic, payload_b64="aGk=")
+        await ada.call("group.set_admins_only", topic_id=topic, admins_only=True)
+        await tells(ben, topic, admins_only=True)

@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.group_log import Application, Request
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.rulings import AdminsOnly, Door, Hide, ReadOnly
 
-# What ``plain_life`` gives with 0.8.0, as tests/compat/test_released_and_rulings.py checks.
+# What ``plain_life`` gives with the last release, as tests/compat/test_released_rulings.py checks.
 PLAIN_LIFE = "5f4e3a98bad2c86892c0d22c0c6bb0b4f79e4b0ee0d942a7f94393ea3fd8cf63"
 
 

@@ -19,11 +19,12 @@ const LIMIT = { timeout: 120_000 };
 const HERE = fileURLToPath(new URL("..", import.meta.url));
 const folder = await mkdtemp(join(tmpdir(), "yjs-"));
 const options = { app: "yjs-test", config: { ...initialize.config, relay: { mode: "disabled" } }, command };
-// tests/compat names a release, whose provider and sidecar are then Ben's.
+// tests/compat names a release, whose provider, client and sidecar are then Ben's.
 const release = JSON.parse(process.env.KUKURI_TEST_RELEASE ?? "null");
+const { Kukuri: BensKukuri } = release ? await import(pathToFileURL(join(release.folder, "packages/node/client.mjs"))) : { Kukuri };
 const [ada, ben] = await Promise.all([
   Kukuri.open({ ...options, env, dataDir: join(folder, "ada") }),
-  Kukuri.open({ ...options, env, dataDir: join(folder, "ben"), command: release?.command ?? command }),
+  BensKukuri.open({ ...options, env, dataDir: join(folder, "ben"), command: release?.command ?? command }),
 ]);
 after(() => Promise.all([ada.close(), ben.close()]).then(() => rm(folder, { recursive: true })));
 

@@ -1,11 +1,10 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { cp, mkdtemp, rm, symlink } from "node:fs/promises";
+import { cp, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath, pathToFileURL } from "node:url";
 import * as prng from "lib0/prng";
 import * as Y from "yjs";
 
@@ -23,19 +22,19 @@ const folder = await mkdtemp(join(tmpdir(), "yjs-"));
 after(() => rm(folder, { recursive: true }));
 
 /** Without a DHT, so members meet only where a test names `peers`. */
-async function start(t, profile, { which = "notes", peers = [], with: [client, line] = [Kukuri, command], ...options } = {}) {
+async function start(t, profile, { which = "notes", peers = [], ...options } = {}) {
   const where = profile ? { dataDir: join(folder, profile) } : { ephemeral: true };
   const config = { ...initialize.config, relay: { mode: "disabled" } };
-  const node = await client.open({ app: "yjs-test", config, command: line, env, firstPauseMs: 10, ...where });
+  const node = await Kukuri.open({ app: "yjs-test", config, command, env, firstPauseMs: 10, ...where });
   t.after(() => node.close());
   const tickets = await Promise.all(peers.map(async (peer) => (await peer.node.call("node.ticket")).ticket));
   const room = await node.join(which, { ...(which === "notes" && { key, state: true }), ...options, peers: tickets });
   return { node, room };
 }
 
-async function edit(t, room, { doc = new Y.Doc(), Provider = RoomProvider } = {}) {
+async function edit(t, room, { doc = new Y.Doc() } = {}) {
   const errors = [];
-  const provider = new Provider(room, doc, { onError: (error) => errors.push(error) });
+  const provider = new RoomProvider(room, doc, { onError: (error) => errors.push(error) });
   t.after(() => {
     doc.destroy();
     void provider.destroy();
@@ -318,21 +317,10 @@ test("a sidecar without a profile gets the document again after a restart", LIMI
   assert.deepEqual(errors, []);
 });
 
-/** tests/compat names a release, whose provider, client and sidecar then take the part of the member without state. */
-async function release() {
-  const { folder: root, command: line } = JSON.parse(process.env.KUKURI_TEST_RELEASE);
-  await cp(join(root, "host-example/yjs/provider.mjs"), join(folder, "provider.mjs"));
-  await symlink(fileURLToPath(new URL("../node_modules", import.meta.url)), join(folder, "node_modules"));
-  const load = (...path) => import(pathToFileURL(join(...path)));
-  const [{ RoomProvider: Provider }, { Kukuri: client }] = [await load(folder, "provider.mjs"), await load(root, "packages/node/client.mjs")];
-  return { Provider, client, line };
-}
-
 test("a member without the state takes part, and the others keep its edits", LIMIT, async (t) => {
-  const { Provider = RoomProvider, client = Kukuri, line = command } = process.env.KUKURI_TEST_RELEASE ? await release() : {};
   const ada = await start(t, null, { which: "mixed", key, state: true });
-  const old = await start(t, null, { which: "mixed", key, peers: [ada], with: [client, line] });
-  const [ours, theirs] = [await edit(t, ada.room), await edit(t, old.room, { Provider })];
+  const old = await start(t, null, { which: "mixed", key, peers: [ada] });
+  const [ours, theirs] = [await edit(t, ada.room), await edit(t, old.room)];
   ours.text.insert(0, "tea ");
   theirs.text.insert(0, "rice ");
   await until(() => words(ours.text) === "rice tea" && words(theirs.text) === "rice tea");

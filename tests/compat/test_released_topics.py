@@ -1,16 +1,14 @@
-"""The release with rooms and our sidecar share public and private topics, with all that those have."""
-
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+"""The last release and we share public and private topics, with history, state, presence and files."""
 
 import pytest
 
-from compat.rooms_kit import fetch, invite, share, stored
-from e2e.hosts import are_neighbors, peer_info, topic_info
-from peers import released
-from peers.sidecar import Json, Sidecar, node
+from compat.kit import both_ways, pair
+from e2e.groups import invite, put, reads, shows
+from e2e.hosts import are_neighbors, topic_info
+from e2e.kept_files import add, fetch
+from peers.sidecar import Json
 
-pytestmark = [pytest.mark.anyio, pytest.mark.long, pytest.mark.parametrize("first", ["ours", "released"])]
+pytestmark = [pytest.mark.anyio, pytest.mark.long, both_ways]
 
 TOPICS: list[tuple[str, Json]] = [
     ("public", {"topic": "garden", "mode": "signed"}),
@@ -19,14 +17,7 @@ TOPICS: list[tuple[str, Json]] = [
 ]
 
 
-@asynccontextmanager
-async def pair(first: str) -> AsyncIterator[tuple[Sidecar, Sidecar]]:
-    async with released.node(commit=released.THIRD) as old, node() as ours:
-        yield (ours, old) if first == "ours" else (old, ours)
-        for one, other in ((old, ours), (ours, old)):
-            assert (await peer_info(one, other.endpoint_id))["faults"] == {}
-
-
+@pytest.mark.last_release
 async def test_an_invited_member_gets_history_presence_messages_and_files(first: str) -> None:
     async with pair(first) as (ada, ben):
         for number, (access, params) in enumerate(TOPICS):
@@ -42,31 +33,35 @@ async def test_an_invited_member_gets_history_presence_messages_and_files(first:
                 sent = await other.publish(topic, name.encode(), if_isolated="queue")
                 await one.wait("topic.message", message_id=sent["message_id"], author=other.endpoint_id)
                 data = f"file {number} of {name}".encode() * 2_000
-                assert await fetch(one, topic, await share(other, topic, data)) == data
+                assert await fetch(one, topic, await add(other, topic, data)) == data
             for host in (ada, ben):
-                assert sorted(await stored(host, topic, 3)) == [b"Ada", b"Ben", b"before"]
+                await reads(host, topic, b"Ada", b"Ben", b"before")
                 assert (await topic_info(host, topic))["invalid"] == 0
 
             await ben.call("topic.leave", topic_id=topic)
             await ada.wait("topic.member", topic_id=topic, endpoint_id=ben.endpoint_id, change="left")
 
 
-async def test_the_same_secret_is_the_same_topic_and_both_fill_each_others_history(first: str) -> None:
+async def test_the_same_secret_is_the_same_topic_and_both_fill_each_others_history_and_state(
+    first: str,
+) -> None:
     async with pair(first) as (ada, ben):
         for _, params in TOPICS:
             for host, word in ((ada, b"Ada"), (ben, b"Ben")):
-                topic = (await host.call("topic.join", **params, history={}))["topic_id"]
+                topic = (await host.call("topic.join", **params, history={}, state={}))["topic_id"]
                 await host.publish(topic, word, if_isolated="queue")
+                await put(host, topic, **{word.decode(): word})
             await ada.call("topic.join", **params, bootstrap=[ben.address])
             for host in (ada, ben):
-                assert sorted(await stored(host, topic, 2)) == [b"Ada", b"Ben"]
+                await reads(host, topic, b"Ada", b"Ben")
+                await shows(host, topic, Ada=b"Ada", Ben=b"Ben")
 
 
 async def test_a_keeper_hands_back_what_it_cannot_read(first: str) -> None:
     async with pair(first) as (member, keeper):
         params = TOPICS[2][1] | {"history": {}}
         topic = (await member.call("topic.join", **params))["topic_id"]
-        joined = await keeper.call("topic.join", invitation=await invite(member, topic, "keeper"))
+        joined = await keeper.call("topic.join", invitation=await invite(member, topic, role="keeper"))
         assert (joined["topic_id"], joined["access"]) == (topic, "keeper")
         await are_neighbors(topic, member, keeper)
         sent = await member.publish(topic, b"confidential", confirm=True)
@@ -74,5 +69,5 @@ async def test_a_keeper_hands_back_what_it_cannot_read(first: str) -> None:
 
         await member.call("topic.leave", topic_id=topic)  # This deletes the member's copy.
         await member.call("topic.join", **params, bootstrap=[keeper.address])
-        assert await stored(member, topic, 1) == [b"confidential"]
+        await reads(member, topic, b"confidential")
         assert keeper.messages(topic) == []

@@ -1,4 +1,4 @@
-"""A sidecar of the released commit and ours meet and talk."""
+"""The last release and we find each other by name, record, ticket and relay, and talk in each mode."""
 
 import os
 import subprocess
@@ -6,10 +6,14 @@ import sys
 
 import pytest
 
+from compat.kit import both_ways, pair
+from e2e.direct_calls import inbox, to
 from e2e.hosts import are_neighbors, meet, new_topic
+from e2e.mistakes import ROOM, diagnosis
 from peers import released
 from peers.dht_server import dht_server
 from peers.record_server import record_server
+from peers.serve import serving
 from peers.sidecar import Sidecar, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
@@ -26,40 +30,45 @@ async def talk(topic: str, *pair: Sidecar, size: int = 3_000) -> None:
         assert (event["state"], event["acked_by"]) == ("acked", 1)
 
 
-@pytest.mark.parametrize("commit", released.ALL)
-def test_each_release_gets_the_aioquic_that_it_pins(commit: str) -> None:
-    folder = released.folder_of(commit)
+def test_the_release_gets_the_aioquic_that_it_pins() -> None:
+    folder = released.folder_of()
     code = "import aioquic, kukuri_sidecar.proto.quic.endpoint; print(aioquic.__version__)"
     env = os.environ | {"PYTHONPATH": released.python_path(folder)}
     version = subprocess.check_output([sys.executable, "-c", code], env=env, text=True).strip()
     assert f"aioquic=={version} " in (folder / "requirements.lock").read_text()
 
 
-@pytest.mark.parametrize("who_dials", ["ours", "released"])
+@both_ways
 @pytest.mark.parametrize("mode", ["raw", "auto", "signed"])
-async def test_they_talk_and_part(who_dials: str, mode: str) -> None:
-    async with released.node() as old, node() as ours:
-        dialer, listener = (ours, old) if who_dials == "ours" else (old, ours)
-        topic = new_topic()
-        await meet(topic, dialer, listener, mode=mode, max_message_bytes=65_536)
-        await talk(topic, ours, old, size=20_000)
-        for sender, receiver in ((ours, old), (old, ours)):
+async def test_they_talk_and_part(first: str, mode: str) -> None:
+    async with pair(first) as (dialer, listener):
+        await meet(topic := new_topic(), dialer, listener, mode=mode, max_message_bytes=65_536)
+        await talk(topic, dialer, listener, size=20_000)
+        for sender, receiver in ((dialer, listener), (listener, dialer)):
             author = (await receiver.wait("topic.message"))["author"]
             assert author == (sender.endpoint_id if mode == "signed" else None)
         await dialer.call("topic.leave", topic_id=topic)
         assert (await listener.wait("topic.neighbor_down", topic_id=topic))["reason"] == "left"
 
 
-@pytest.mark.parametrize("mode", ["auto", "signed"])
-async def test_it_hears_our_repeated_words(mode: str) -> None:
-    async with released.node() as old, node() as ours:
-        topic = new_topic()
-        await meet(topic, ours, old, mode=mode)
-        await old.publish(topic, b"hi")
-        await ours.wait_messages(topic, 1)
-        words = [b"hi", b"hi", b"bye", b"bye"]
-        await ours.publish_batch(topic, words)
-        assert await old.wait_messages(topic, len(words)) == words
+async def test_they_send_each_other_direct_messages() -> None:
+    async with pair("ours") as (ours, old):
+        await meet(new_topic(), ours, old)
+        for sender, receiver in ((ours, old), (old, ours)):
+            await sender.call("peer.send", **to(receiver, b"psst", message_id="1"))
+            await receiver.wait("peer.message")
+            assert inbox(receiver) == [("1", b"psst")]
+
+
+async def test_they_name_each_others_version_and_ask_for_no_update() -> None:
+    async with pair("ours") as (ours, old):
+        await meet(topic := new_topic(), ours, old, **ROOM)
+        assert old.info["version"] == released.LAST_VERSION
+        for host, other in ((ours, old), (old, ours)):
+            told = await diagnosis(host, topic)
+            assert [one["version"] for one in told["neighbors"]] == [other.info["version"]]
+            assert [one["code"] for one in told["findings"]] == ["version_differs"]
+            assert "topic.mismatch" not in [one["type"] for one in host.events]
 
 
 @pytest.mark.parametrize("scheme", ["announce", "tracker"])
@@ -89,3 +98,18 @@ async def test_each_reads_the_record_and_the_ticket_of_the_other() -> None:
             assert [row["address"] for row in found["addresses"]] == other.info["bound"]
             ticket = (await other.call("node.ticket"))["ticket"]
             assert (await seeker.call("peer.connect", peer=ticket))["endpoint_id"] == other.endpoint_id
+
+
+@pytest.mark.parametrize("whose", ["ours", "released"])
+async def test_they_talk_through_the_relay_of_either(whose: str) -> None:
+    async with serving("relay", command=released.command() if whose == "released" else ()) as relay:
+        url, topic = f"http://{relay.line['addresses'][0]}/", new_topic()
+        async with pair("ours", config={"relay": {"mode": "only", "urls": [url]}}) as (ours, old):
+            for host in (old, ours):
+                if (await host.call("node.info"))["relay_url"] != url:
+                    await host.wait("node.changed", relay_url=url)
+            await ours.join(topic)
+            await old.join(topic, (await ours.call("node.ticket"))["ticket"])
+            for host in (old, ours):
+                await host.wait("topic.state", state="joined")
+            await talk(topic, old, ours)

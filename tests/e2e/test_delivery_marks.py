@@ -1,12 +1,10 @@
-"""Delivery marks on real processes: beside released neighbours, in a profile of 0.3.0, and in private."""
+"""Delivery marks on real processes: of private messages, and in a backup."""
 
 from pathlib import Path
 
 import pytest
 
-from compat.rooms_kit import stored
 from e2e.hosts import are_neighbors
-from peers import released
 from peers.sidecar import Sidecar, named, node, sidecar
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
@@ -22,40 +20,6 @@ async def marks(host: Sidecar, topic: str = TOPIC, **filters: object) -> list[st
 
 async def is_acked(host: Sidecar, sent: dict) -> None:
     await host.wait("topic.published", 30, message_id=sent["message_id"], state="acked")
-
-
-@pytest.mark.parametrize("commit", released.COMMITS, ids=lambda commit: commit[:7])
-async def test_a_released_neighbour_causes_marks(tmp_path: Path, commit: str) -> None:
-    has_history = commit != released.FIRST
-    async with node(data_dir=str(tmp_path)) as ours:
-        await ours.join(TOPIC, **ROOM)
-        early = await ours.publish(TOPIC, b"early", if_isolated="queue")
-    async with released.node(commit=commit) as old, node(data_dir=str(tmp_path)) as ours:
-        await old.join(TOPIC, **(ROOM if has_history else {"mode": "signed"}))
-        await ours.join(TOPIC, old.address, **ROOM)
-        await are_neighbors(TOPIC, ours, old)
-        await is_acked(ours, await ours.publish(TOPIC, b"live"))
-        if has_history:
-            await is_acked(ours, early)
-        assert await marks(ours) == ["acked" if has_history else "queued", "acked"]
-
-
-async def test_marks_outlast_a_downgrade_and_its_messages_get_theirs(tmp_path: Path) -> None:
-    async with node() as friend:
-        await friend.join(TOPIC, **ROOM)
-        async with node(data_dir=str(tmp_path)) as ours:
-            await ours.join(TOPIC, friend.address, **ROOM)
-            await is_acked(ours, await ours.publish(TOPIC, b"new", if_isolated="queue"))
-    async with released.node(commit=released.FIFTH, data_dir=str(tmp_path)) as old:
-        await old.join(TOPIC, **ROOM)
-        sent = await old.publish(TOPIC, b"old", if_isolated="queue")
-        assert await stored(old, TOPIC) == [b"new", b"old"]
-    async with node(data_dir=str(tmp_path)) as ours, node() as friend:
-        await ours.join(TOPIC, **ROOM)
-        assert await marks(ours) == ["acked", "queued"]
-        await friend.join(TOPIC, ours.address, **ROOM)
-        await is_acked(ours, sent)
-        assert (await marks(ours), await marks(friend)) == (["acked"] * 2, [None] * 2)
 
 
 async def test_a_private_message_is_marked_when_its_receiver_is_back(tmp_path: Path) -> None:

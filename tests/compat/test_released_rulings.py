@@ -1,4 +1,4 @@
-"""Releases store every ruling, up to 0.8.0 without knowing it, and so hear the removals that follow."""
+"""The last release stores every kind of ruling that we make, and passes it on."""
 
 from asyncio import sleep
 
@@ -7,7 +7,6 @@ import pytest
 from kits.group_kit import contents
 from kits.ruling_kit import PLAIN_LIFE, applicant, plain_life, with_every_ruling
 from kukuri_sidecar.wire.rulings import AdminsOnly, Decline, Door, Hide, ReadOnly
-from peers import released
 from sim.family import founder, guest, send, start
 from sim.town.system import released_program
 from sim.town.town import in_town
@@ -15,9 +14,8 @@ from sim.town.town import in_town
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.parametrize("commit", [one for one in released.ALL if one not in released.WITHOUT_GROUPS])
-def test_a_release_takes_every_record_and_agrees_on_who_is_in(commit):
-    owner, program = with_every_ruling(), released_program(commit)
+def test_it_takes_every_record_and_agrees_on_who_is_in():
+    owner, program = with_every_ruling(), released_program()
     log, sizes = program.module("proto.group.log").Log(owner.log.group_id), []
     for content in contents(owner):
         assert log.add(content)
@@ -26,22 +24,18 @@ def test_a_release_takes_every_record_and_agrees_on_who_is_in(commit):
     assert active.keys() == owner.roster.active.keys()
 
 
-def test_the_bytes_of_a_group_without_rulings_are_those_of_0_8_0():
-    assert plain_life(released_program(released.TENTH).module) == PLAIN_LIFE
+def test_a_group_without_rulings_has_the_same_bytes_there():
+    assert plain_life(released_program().module) == PLAIN_LIFE
 
 
 def membership(device):
     return device.laptop.sidecar.node.groups.open[bytes.fromhex(device.topic_id)]
 
 
-@pytest.mark.parametrize(
-    "commit",
-    [released.TENTH, pytest.param(released.LAST, marks=pytest.mark.last_release)],
-    ids=lambda commit: commit[:7],
-)
+@pytest.mark.last_release
 @in_town
-async def test_a_released_keeper_and_member_pass_rulings_on_and_hear_the_next_removal(town, commit):
-    ada, old = await founder(town), released_program(commit)
+async def test_a_released_keeper_and_member_pass_rulings_on_and_hear_the_next_removal(town):
+    ada, old = await founder(town), released_program()
     keeper, member = await start(town, program=old), await guest(town, ada, program=old)
     invitation = (await ada.call("topic.invite", role="keeper"))["invitation"]
     keeper.topic_id = await keeper.laptop.join(invitation=invitation, presence=None)
@@ -68,9 +62,6 @@ async def test_a_released_keeper_and_member_pass_rulings_on_and_hear_the_next_re
         assert membership(one).group.log.by_id.keys() >= group.log.by_id.keys()
         assert membership(one).group.roster.active.keys() == group.roster.active.keys()
     assert (await ben.call("group.members"))["admins_only"]
-    if commit == released.TENTH:
-        assert await send(member, {})  # Only its own sidecar could refuse.
-    else:
-        with pytest.raises(old.module("errors").NotPermitted) as refused:
-            await send(member, {})
-        assert refused.value.details["ruling"] == "read_only"
+    with pytest.raises(old.module("errors").NotPermitted) as refused:
+        await send(member, {})
+    assert refused.value.details["ruling"] == "read_only"
