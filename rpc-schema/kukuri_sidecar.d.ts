@@ -3352,7 +3352,7 @@ export interface TopicMessageEvent {
   person: string | null;
 }
 
-/** A neighbour's settings and this node's differ in a way that keeps data from passing. Both sides get it, once per `code` and `own` until the topic is left or the node restarts. `topic.diagnose` tells whether it still holds. */
+/** A neighbour's settings keep data from passing, or its version is too old. Both sides get it, except that only the newer one gets `version_too_old`. It comes once per `code` and `own` until the topic is left or the node restarts. `topic.diagnose` tells whether it still holds. */
 export interface TopicMismatchEvent {
   type: "topic.mismatch";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -3361,7 +3361,7 @@ export interface TopicMismatchEvent {
   endpoint_id: string;
   /** As in the findings of `topic.diagnose`. */
   code: string;
-  /** The param of `topic.join`, such as `history.max_messages`. */
+  /** The param of `topic.join`, such as `history.max_messages`; or `version`. */
   setting: string;
   /** true: this node lacks the data. false: the neighbour does. */
   own: boolean;

@@ -3106,7 +3106,7 @@ class TopicMessageEvent(EventHeader, total=False):
     """The person whose device that is; null outside groups."""
 
 class TopicMismatchEvent(EventHeader, total=False):
-    """A neighbour's settings and this node's differ in a way that keeps data from passing. Both sides get it, once per `code` and `own` until the topic is left or the node restarts. `topic.diagnose` tells whether it still holds."""
+    """A neighbour's settings keep data from passing, or its version is too old. Both sides get it, except that only the newer one gets `version_too_old`. It comes once per `code` and `own` until the topic is left or the node restarts. `topic.diagnose` tells whether it still holds."""
     type: Required[Literal["topic.mismatch"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -3115,7 +3115,7 @@ class TopicMismatchEvent(EventHeader, total=False):
     code: Required[str]
     """As in the findings of `topic.diagnose`."""
     setting: Required[str]
-    """The param of `topic.join`, such as `history.max_messages`."""
+    """The param of `topic.join`, such as `history.max_messages`; or `version`."""
     own: Required[bool]
     """true: this node lacks the data. false: the neighbour does."""
     message: Required[str]

@@ -89,7 +89,6 @@ NoteCode = Literal[
     "not_same_person",
     "nothing_to_hide",
     "old_device_stays",
-    "older_versions_show_hidden",
     "only_former_keepers",
     "only_removed_online",
     "other_device_asks",

@@ -22,6 +22,7 @@ from kukuri_sidecar.wire.history import (
 )
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.reconcile import Kind, Outline, Survey, decode_reconcile, encode_reconcile
 
 # History has a topic of its own, because the Rust peers in the common topic do not sign their messages.
 KEPT_TOPIC = TopicId(b"k" * 32)
@@ -52,18 +53,30 @@ def _offer(gang: Gang, liar: Intruder, target: Target) -> HistoryRequest | None:
     """Become a neighbor and offer history; return the victim's request, or None if it sends none."""
     readers: dict[int, FrameReader] = defaultdict(lambda: FrameReader(HISTORY_FRAME_BYTES))
     requests: list[HistoryRequest] = []
+    surveys: list[Survey] = []
 
     def hears(stream_id: int, data: bytes) -> None:
         bodies = readers[stream_id].feed(data)
         if readers[stream_id].topic_id == HISTORY_STREAM:
             requests.extend(one for one in map(decode_history, bodies) if isinstance(one, HistoryRequest))
+            surveys.extend(one for one in map(decode_reconcile, bodies) if isinstance(one, Survey))
+
+    def is_asked() -> bool:
+        while surveys:  # The victim asks by numbers if we claim more than its limits take.
+            survey, position = surveys.pop(0), int(1000 * time.time()).to_bytes(6) + b"\1" * 40
+            listed = (position,) if survey.kind == Kind.MESSAGE else ()
+            outline = Outline(KEPT_TOPIC, survey.number, False, 1 << 40, (), listed)
+            liar.say_raw(HISTORY_STREAM, frame(encode_reconcile(outline), HISTORY_FRAME_BYTES))
+        return bool(requests)
 
     liar.hears = hears
     if not gang.enter(target):
         return None
     liar.say(KEPT_TOPIC, Neighbor(Priority.HIGH, None))
-    liar.say_raw(KEPT_TOPIC, frame(control_body(OURS | Capability.HISTORY), HISTORY_FRAME_BYTES))
-    return requests[0] if gang.run(PATIENCE_S, lambda: bool(requests)) else None
+    liar.say_raw(
+        KEPT_TOPIC, frame(control_body(OURS | Capability.HISTORY | Capability.RECONCILE), HISTORY_FRAME_BYTES)
+    )
+    return requests[0] if gang.run(PATIENCE_S, is_asked) else None
 
 
 def _answer(gang: Gang, liar: Intruder, request: HistoryRequest, lie: str) -> None:

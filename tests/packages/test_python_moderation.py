@@ -120,7 +120,7 @@ def test_messages_go_and_come_with_each_hiding_and_unhiding(has_profile, tmp_pat
         when(ada, "people", lambda people: "Buy now" in [one.name for one in people])
 
         def hide():
-            assert "older_versions_show_hidden" in codes(ada.remove(spammer, hide_messages=True))
+            assert "not_hidden" not in codes(ada.remove(spammer, hide_messages=True))
             assert retracted.get(timeout=DEADLINE_S).id == spam
             assert (ada.hidden, ada.name_of(spammer.upper())) == ([spammer], None)
             assert ada.history(from_=[spammer]).messages == []
@@ -131,7 +131,7 @@ def test_messages_go_and_come_with_each_hiding_and_unhiding(has_profile, tmp_pat
             assert (ada.hidden, ada.name_of(f'"{spammer.upper()}" ')) == ([], "Buy now")
             assert filtered.get(DEADLINE_S).id == spam
 
-        assert "older_versions_show_hidden" in codes(ada.preview_remove(spammer, hide_messages=True))
+        assert "not_hidden" not in codes(ada.preview_remove(spammer, hide_messages=True))
         hide()
         unhide()
         first = ada.messages()

@@ -8,7 +8,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.presence import roll as rolls
 from kukuri_sidecar.proto.presence.neighbor import BURST_BYTES, BYTES_PER_S
 from kukuri_sidecar.proto.presence.records import LASTING_S, MAX_STATE_BYTES, Signer
-from kukuri_sidecar.proto.presence.roll import ANSWER_S, HURRY_S, RENEW_S, SUSPECT_S, Change, Roll
+from kukuri_sidecar.proto.presence.roll import ANSWER_S, RENEW_S, SUSPECT_S, Change, Roll
 from kukuri_sidecar.wire.access import access_to
 from kukuri_sidecar.wire.delivery import SUSPECTED, Greeting, Present, decode_delivery, encode_delivery
 from kukuri_sidecar.wire.envelope import seal
@@ -189,34 +189,24 @@ def test_a_crash_shows_in_thirty_in_a_large_topic_and_calls_the_roll_at_a_bounde
     assert max(crowd.sent.values()) < 8 * NEIGHBORS * 160
 
 
-def test_a_released_neighbour_gets_short_lives_and_makes_all_hurry_until_it_goes(rng):
-    ada, released = roll(ADA, rng), CY.endpoint_id
+def test_a_short_record_runs_out_unsuspected_and_a_call_to_hurry_is_ignored(rng):
+    ada = roll(ADA, rng)
     said(ada)
-    ada.neighbor_up(released, 1.0)
     record = Signer(access_to(TOPIC, None), CY, rng, lambda: 1).sign(b"{}", 28, 1.0)
-    assert list(ada.receive(released, Present(((28, record.content),)), 1.0)) == [Change(released, b"{}")]
-    assert hear(ada, Present(((SUSPECTED, record.content),))) == []  # It could not answer.
-    changes, sent = run(ada, 28.9)
-    assert changes == []
-    told = [(at, one) for at, peer, one in sent if peer == released and isinstance(one, Present)]
-    assert max(left_s for _, one in told for left_s, _ in one.records) == 28
-    assert max(b - a for a, b in pairwise([1.0, *(at for at, _ in told), 28.9])) <= 8.5
-    hurries = [one.hurry_s for _, peer, one in sent if peer != released and isinstance(one, Greeting)]
-    assert hurries == [HURRY_S - 1] * 3
-    ada.neighbor_down(released, "connection_lost", 28.9)
-    assert run(ada, 70)[0] == [Change(released, None, is_timeout=True)]
-    assert run(ada, 700) == ([], [])
+    assert hear(ada, Present(((28, record.content),))) == [Change(CY.endpoint_id, b"{}")]
+    assert hear(ada, Present(((SUSPECTED, record.content),))) == hear(ada, Greeting(False, 30)) == []
+    assert run(ada, 28.9) == ([], [])
+    assert run(ada, 700) == ([Change(CY.endpoint_id, None, is_timeout=True)], [])
 
 
-def test_a_hurry_reaches_every_member_and_ends(rng):
-    crowd = settled(20, rng)
-    member = next(iter(crowd.rolls))
-    crowd.tell(member, next(iter(crowd.links[member])), Greeting(False, 255))
-    crowd.run(2)
-    assert not [one for one in crowd.rolls[member]._records.values() if one.is_lasting]
-    assert crowd.run(HURRY_S + 10) == 0
-    crowd.sent.clear()
-    assert (crowd.run(100), crowd.sent.total(), crowd.is_right) == (0, 0, True)
+def test_a_neighbour_gets_records_only_once_it_has_greeted(rng):
+    ada, cy = roll(ADA, rng), CY.endpoint_id
+    ((_, content),) = said(ada).records
+    ada.neighbor_up(cy, 1.0)
+    assert [(peer, one) for _, peer, one in run(ada, 60)[1]] == [(cy, Greeting(True))]
+    assert ada.deadline() == 70  # Nothing polls for it.
+    assert not list(ada.receive(cy, Greeting(False), 60.0))
+    assert run(ada, 61)[1][-1][2].records[0][1] == content
 
 
 def test_records_wait_for_a_neighbour_that_does_not_read(rng):

@@ -22,12 +22,11 @@ from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.proto.history.store import END, Row
-from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.history import decode_history
-from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
-from kukuri_sidecar.wire.reconcile import Kind, decode_reconcile
+from kukuri_sidecar.wire.reconcile import Kind, Outline, Survey, decode_reconcile, encode_reconcile
 from sim.nodes import TOPIC, Node
 from sim.quic_net import SimNet
 
@@ -97,20 +96,12 @@ class Member(Node):
         request = JoinRequest(TOPIC, None, tuple(other.hint for other in others), Mode.SIGNED, None)
         await self.topics.join(replace(request, history=limits and limits.as_named()))
 
-    def act_released(self) -> None:
-        """Neither offer nor use reconciliation, as released sidecars do."""
-        sender, told = self.history.sender, self.topics.told
-        offer = control_body(OURS | Capability.HISTORY)
-        sender.offer = lambda peer, topic_id: sender._write(peer, topic_id, offer)
-
-        def without_reconcile(peer, topic_id, message) -> None:
-            told(
-                peer,
-                topic_id,
-                message & ~Capability.RECONCILE if isinstance(message, Capability) else message,
-            )
-
-        self.topics.told = without_reconcile
+    def overstate(self, peer: EndpointId, body: bytes) -> None:
+        """Answer a Survey with more than any limits take, after which the peer asks by numbers."""
+        if isinstance(survey := decode_reconcile(body), Survey):
+            listed = (self.wall_ms().to_bytes(6) + b"\1" * 40,) if survey.kind == Kind.MESSAGE else ()
+            outline = Outline(survey.topic_id, survey.number, False, 1 << 40, (), listed)
+            self.history.sender.send(peer, encode_reconcile(outline))
 
     @property
     def served(self) -> int:

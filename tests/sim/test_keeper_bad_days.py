@@ -450,7 +450,7 @@ async def test_a_wrong_key_is_told_to_the_members_and_the_operator_who_has_a_way
     served, ada, topic = await blocked(town)
     assert await findings(ada, topic) == ["keeper_refused"]
     assert f"{REASONS['wrong-key']}: {topic[:10]}" in caplog.text
-    assert await send(ada, served, Request(Step.CHECK, bytes.fromhex(topic)))  # As 0.8.0 asks.
+    assert await send(ada, served, Request(Step.CHECK, bytes.fromhex(topic)))  # without a proof
     assert not await offer(ada, served, topic, keys_of(ada, topic).secret[32:])
     assert rows(served)[topic].access_key == b"\7" * 32
     if way_out == "invitation":

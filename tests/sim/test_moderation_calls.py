@@ -17,6 +17,7 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.proto.group.group import Group
 from sim.town.host import NO_SERVERS
+from sim.town.long_logs import Club
 from sim.town.town import in_town
 
 NOBODY = "ab" * 32
@@ -112,7 +113,7 @@ async def test_a_removal_hides_or_fails_as_a_whole(town, has_left):
     dry = codes(await ada.call("group.remove", topic_id=topic, **hide, dry_run=True))
     assert (records(ada, topic), await members(ada, topic, "hidden")) == (before, [])
     assert await twice(ada, "group.remove", topic, **hide) == dry
-    assert "older_versions_show_hidden" in dry
+    assert "not_hidden" not in dry
     assert await members(ada, topic, "hidden") == [person]
     await refuses(ada, NotPermitted, "group.set_read_only", topic, endpoint_id=person, read_only=False)
     assert await twice(ada, "group.unhide", topic, endpoint_id=person) == {}
@@ -129,8 +130,17 @@ async def test_a_removal_says_that_the_hiding_did_not_fit(town, monkeypatch):
     person = await members(ben, topic, "person")
     monkeypatch.setattr(Group, "rule", is_full)  # A real share takes 19,000 rulings to fill.
     notes = codes(await ada.call("group.remove", topic_id=topic, endpoint_id=ben.id, hide_messages=True))
-    assert (notes["not_hidden"], "older_versions_show_hidden" in notes) == ({"person": person}, False)
+    assert notes["not_hidden"] == {"person": person}
     await until(lambda: members(ben, topic, "standing"), "removed")
+
+
+@in_town
+async def test_a_public_link_asks_for_a_keeper_only_until_the_group_has_one(town):
+    club = await Club(town).found()
+    before = codes(await club.owner.call("topic.invite", topic_id=club.topic_id, approval=True))
+    await club.bring(role="keeper")
+    after = codes(await club.owner.call("topic.invite", topic_id=club.topic_id, approval=True))
+    assert before == after | {"needs_updated_keeper": {"keepers": []}} != after
 
 
 @in_town

@@ -141,7 +141,7 @@ test("lists, counts, names and loops follow hiding, unhiding and hiding again", 
   const [shown, hidden] = [[[["rules", 1], ["spam", 0]], 2, "Spammer"], [[["rules", 0]], 1, null]];
   await eventually(seen, [shown, shown, 3, 1, 0]);
 
-  assert.ok(codesOf(await ada.previewRemove(person, { hideMessages: true })).includes("older_versions_show_hidden"));
+  assert.ok(!codesOf(await ada.previewRemove(person, { hideMessages: true })).includes("not_hidden"));
   await assert.rejects(ada.remove(person, { hide: true }), TypeError);
   assert.deepEqual([ada.people.length, ada.hidden], [3, []]);
   await ada.remove(person, { hideMessages: true });

@@ -190,16 +190,19 @@ class TopicGapEvent(Event, tag="topic.gap"):
 
 
 class TopicMismatchEvent(Event, tag="topic.mismatch"):
-    """A neighbour's settings and this node's differ in a way that keeps data from passing.
+    """A neighbour's settings keep data from passing, or its version is too old.
 
-    Both sides get it, once per `code` and `own` until the topic is left or the node restarts.
+    Both sides get it, except that only the newer one gets `version_too_old`. It comes
+    once per `code` and `own` until the topic is left or the node restarts.
     `topic.diagnose` tells whether it still holds.
     """
 
     topic_id: TopicIdHex
     endpoint_id: Annotated[EndpointIdHex, Meta(description="The first neighbour with this difference.")]
     code: Annotated[str, Meta(description="As in the findings of `topic.diagnose`.")]
-    setting: Annotated[str, Meta(description="The param of `topic.join`, such as `history.max_messages`.")]
+    setting: Annotated[
+        str, Meta(description="The param of `topic.join`, such as `history.max_messages`; or `version`.")
+    ]
     own: Annotated[bool, Meta(description="true: this node lacks the data. false: the neighbour does.")]
     message: Annotated[str, Meta(description="What is wrong, as an English sentence.")]
     remedy: Annotated[str, Meta(description="What to do, in English.")]

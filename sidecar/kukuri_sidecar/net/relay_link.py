@@ -176,7 +176,7 @@ class RelayLink:
             if url == root or exc.details["reason"] != "HTTP status 404":
                 raise
         # After a 404, retry without the URL's path. A peer may advertise a wrong path without noticing,
-        # because some clients ignore the path (our older releases, and iroh-relay before 1.5.0).
+        # because some clients ignore the path (iroh-relay before 1.5.0).
         return await self._connect(root, stack), root
 
     async def _connect(self, url: str, stack: AsyncExitStack) -> WebSocket:

@@ -63,7 +63,7 @@ class Answer(Struct, frozen=True, array_like=True):
     has_handed: bool
     opened: int  # How many private messages it can read.
     digest: Id  # of their positions
-    file_list: Annotated[bytes, Meta(max_length=ID_BYTES + 1)] = b""  # its name; 0.7.0 makes none
+    file_list: Annotated[bytes, Meta(max_length=ID_BYTES + 1)] = b""  # its name, if there is one
 
 
 class Ledger(Struct):

@@ -38,9 +38,9 @@ class Capability(IntFlag):
     DELIVERY = 16  # The peer understands the messages of ``wire.delivery``.
     RECONCILE = 32  # Beside ``HISTORY``: the peer understands the messages of ``wire.reconcile``.
     STATE = 64  # The peer keeps the topic's shared state. This flag, too, is advertised for each topic.
-    # The peer is newer than version 0.2.0: it answers repeated Gets, and keeps the entries of ended devices.
+    # The peer shows its settings, answers repeated Gets, and keeps the entries of ended devices.
     SYNC_2 = 128
-    PRIVATE_MESSAGES = 256  # The peer is newer than version 0.3.0: it opens a group's private messages.
+    PRIVATE_MESSAGES = 256  # The peer opens a group's private messages.
 
 
 OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES | Capability.DELIVERY | Capability.SYNC_2

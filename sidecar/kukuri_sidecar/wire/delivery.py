@@ -139,13 +139,13 @@ class Present(NamedTuple):
 
 
 class Greeting(NamedTuple):
-    """Says that the sender knows suspicions, and for how long members are to sign short lives.
+    """Says that the sender takes part in presence.
 
     If it ``asks``, the receiver answers with a greeting and all records.
     """
 
     asks: bool
-    hurry_s: int
+    hurry_s: int = 0  # For this long, 0.10.0 signs short lives. We send 0, and ignore it.
 
 
 DeliveryMessage: TypeAlias = (

@@ -30,7 +30,7 @@ class Request(NamedTuple):
     group_id: TopicId
     access_key: bytes = b""
     seed: bytes = b""
-    proof: bytes = b""  # Only in a check, and not in those of 0.7.0 and 0.8.0.
+    proof: bytes = b""  # Only in a check.
     box: bytes = b""  # Only in a claim.
 
     def __repr__(self) -> str:

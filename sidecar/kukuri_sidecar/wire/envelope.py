@@ -28,11 +28,11 @@ from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey, verify
 # The envelope's header and signature add this many bytes. A default-size gossip frame then has room for 3,942
 # bytes of payload.
 OVERHEAD_BYTES = 115
-# Released sidecars accept and ignore these three flags, and reject any other.
+# A reader may ignore these three flags, but must reject one that it does not know.
 FLAG_SEALED = 0x01  # The payload is that of a private topic.
 FLAG_LOGGED = 0x02  # The author keeps its recent messages for repair, and reports its progress.
 FLAG_LIVE_ONLY = 0x04  # No history is to keep the message.
-FLAG_GROUP = 0x08  # The payload is that of a group, which no released sidecar enters.
+FLAG_GROUP = 0x08  # The payload is that of a group.
 
 MAGIC = b"\xf5SG1"
 _CONTEXT = b"iroh-sidecar/gossip-envelope/1\x00"

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.room_files import MAX_TICKET_CHARS, tickets_in
 
-PREFIX = "private."  # Released versions find the blob's ticket behind it, but refuse to fetch the whole.
+PREFIX = "private."  # The blob's ticket follows, so a search for tickets finds it.
 KEY_BYTES = 32
 HEADER_BYTES, TAG_BYTES = 24, 17  # of libsodium's secretstream
 PIECE_BYTES = 64 << 10

@@ -59,7 +59,7 @@ class ReadMark(NamedTuple):
 
 
 def encode_whole(mark: ReadMark) -> tuple[bytes, bytes | None]:
-    """Return a trimmed mark's base, which 0.5.0 reads too, and a supplement if devices have dates."""
+    """Return a trimmed mark's base, and a supplement if devices have dates."""
     base = _HEAD.pack(_VERSION, max([mark.floor_ms, *mark.devices.values()])) + _encode_sessions(mark)
     return base, encode_supplement(mark._replace(sessions={}), base) if mark.devices else None
 
@@ -77,7 +77,7 @@ def decode_mark(base: bytes, *supplements: bytes | None, now_ms: int) -> ReadMar
     for data in supplements:
         if data and (supplement := _decode_supplement(data, now_ms)):
             added = added.merged(supplement[1])
-            if supplement[0] == _digest(base):  # Otherwise 0.5.0 may have written the base since.
+            if supplement[0] == _digest(base):  # Otherwise the base has been written since.
                 mark = mark._replace(floor_ms=0)
     return mark.merged(added)
 

@@ -54,17 +54,12 @@ async def test_one_sent_as_the_peer_goes_is_stored_and_then_acked(village: Villa
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_released", [False, True])
-async def test_a_mark_comes_after_a_kill_and_outlasts_the_next(
-    village: Village, tmp_path, is_released
-) -> None:
+async def test_a_mark_comes_after_a_kill_and_outlasts_the_next(village: Village, tmp_path) -> None:
     author = await start(village, 9, tmp_path)
     write(author, 300)
     await anyio.sleep(2)
     await author.kill()
     author, reader = await start(village, 9, tmp_path), await village.member()
-    if is_released:
-        reader.act_released()
     await reader.enter(author)
     await anyio.sleep(20)
     assert states(author) == ["acked"] * 300
@@ -137,5 +132,5 @@ def test_runs_of_numbers_equal_a_set(rng: Random) -> None:
         acked.add(b"s" + seq.to_bytes(4))
         model.add(seq)
         assert {one for one in range(42) if b"s" + one.to_bytes(4) in acked} == model
-        runs = acked.runs(b"s", 5, 30, is_acked=False)
+        runs = acked.unmarked(b"s", 5, 30)
         assert {one for first, last in runs for one in range(first, last + 1)} == set(range(5, 31)) - model

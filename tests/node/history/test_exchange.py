@@ -132,19 +132,6 @@ async def test_a_peer_that_is_no_sidecar_is_told_nothing(village: Village) -> No
     assert (a.neighbors(), a.sent, a.offers) == (1, [], [])
 
 
-@pytest.mark.parametrize("who", ["asker", "holder"])
-async def test_released_sidecars_get_their_window_and_give_theirs(village: Village, who: str) -> None:
-    holder, asker = await village.member(), await village.member()
-    (holder if who == "holder" else asker).act_released()
-    await holder.enter(limits=DAY if who == "holder" else FOREVER)
-    for payload in (said := [b"%d" % number for number in range(100)]):
-        write(holder, payload)
-    village.skip(hours=2)
-    await asker.enter(holder, limits=DAY if who == "asker" else FOREVER)
-    await anyio.sleep(10)
-    assert (asker.kept, {body[0] for one in (holder, asker) for body in one.sent}) == (said, {0, 1})
-
-
 async def test_who_was_away_too_long_is_told_that_there_is_more(village: Village) -> None:
     keeper, member = await village.member(), await village.member()
     await keeper.enter(limits=replace(DAY, hours=720))

@@ -14,10 +14,11 @@ from kukuri_sidecar.node.replication.inbox import (
     HistoryInbox,
 )
 from kukuri_sidecar.node.replication.stream import HISTORY_FRAME_BYTES
+from kukuri_sidecar.proto.history.pull import Pull
 from kukuri_sidecar.wire import access
 from kukuri_sidecar.wire.envelope import seal, verify_envelope
 from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, decode_history, encode_history
-from kukuri_sidecar.wire.reconcile import Entries, encode_reconcile
+from kukuri_sidecar.wire.reconcile import Entries, Kind, encode_reconcile
 from sim.keepers import Member, Village
 from sim.nodes import TOPIC, until
 
@@ -46,11 +47,10 @@ async def test_a_burst_of_pages_is_verified_one_page_per_iteration(
         return verify_envelope(envelope, topic_id)
 
     monkeypatch.setattr(access, "verify_envelope", counted)
-    hasty.history.frames = lambda *_: None
-    hasty.act_released()
+    hasty.history.frames = lambda link, _, bodies: [hasty.overstate(link.peer, one) for one in bodies]
     await hasty.enter()
     await reader.enter(hasty)
-    await until(lambda: bool(reader.sent))
+    await until(lambda: any(not body[0] for body in reader.sent))
     number = next(decode_history(body).number for body in reader.sent if not body[0])
     for age_ms in range(PAGES):
         contents = tuple(
@@ -112,8 +112,9 @@ async def test_pages_that_overflow_the_queue_are_fetched_again(
     village.skip(hours=1)
     monkeypatch.setattr("kukuri_sidecar.node.replication.inbox.MAX_INBOX_FRAMES", 3)
     monkeypatch.setattr("kukuri_sidecar.node.replication.inbox.PAUSE_S", 0.1)
+    monkeypatch.setattr(Pull, "_takes_all", lambda _, whole, __: whole.kind != Kind.MESSAGE)
+    monkeypatch.setattr("kukuri_sidecar.proto.history.answers.PAGE_BYTES", 7_000)
     slow = await village.member()
-    slow.act_released()
     await slow.enter(a)
     await until(lambda: slow.received == said[::-1], 30)
     assert sum(not body[0] for body in slow.sent) > 2, "each overflow causes another request"

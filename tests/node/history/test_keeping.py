@@ -74,14 +74,13 @@ async def test_most_peers_must_confirm_a_date_that_deletes(
 
 
 async def test_a_live_only_message_is_neither_taken_nor_fetched_again(village: Village) -> None:
-    released, ours = await village.member(), await village.member()
-    released.act_released()
-    await released.enter()
-    await ours.enter(released)
-    store(released, b"cursor", flags=0x04)
+    holder, ours = await village.member(), await village.member()
+    await holder.enter()
+    await ours.enter(holder)
+    store(holder, b"cursor", flags=0x04)
     await anyio.sleep(2 * REFRESH_S + 10)
-    assert (ours.received, ours.kept, released.served) == ([], [], 1)
-    assert ours.peers.reputation.of(released.id).faults == {}
+    assert (ours.received, ours.kept, holder.served) == ([], [], 1)
+    assert ours.peers.reputation.of(holder.id).faults == {}
 
 
 async def test_an_announced_message_is_saved_at_once_and_fetched(village: Village, tmp_path: Path) -> None:

@@ -59,19 +59,21 @@ def lies(liar: Member, author: Member, request: HistoryRequest) -> dict[str, lis
 async def test_a_lie_costs_only_the_liar(village: Village, lie: str, valid: int) -> None:
     honest, other, said = await village.talkers(MOST)
     liar, victim = await village.member(), await village.member()
-    liar.act_released()
     village.net.apart |= {frozenset((liar.id, one.id)) for one in (honest, other)}
 
     def answer(peer, body: bytes) -> None:
+        if body[0]:
+            liar.overstate(peer, body)
+            return
         request = decode_history(body)
         for content in lies(liar, honest, request)[lie]:
             page = HistoryPage(TOPIC, request.number, False, (content,))
             liar.history.sender.send(peer, encode_history(page))
 
-    liar.history.frames = lambda link, _, bodies: [answer(link.peer, one) for one in bodies if not one[0]]
+    liar.history.frames = lambda link, _, bodies: [answer(link.peer, one) for one in bodies]
     await liar.enter()
     await victim.enter(liar, limits=replace(DAY, max_messages=MOST))
-    await until(lambda: bool(victim.sent))
+    await until(lambda: any(not body[0] for body in victim.sent))
     await victim.enter(honest, limits=None)
     await anyio.sleep(10)
     # A liar's valid messages keep their fair share of a full history.

@@ -60,7 +60,7 @@ def number(session, seq):
 def marks(store, sessions=range(SESSIONS)):
     topic = Mock()
     topic.context.secret.endpoint_id = AUTHOR
-    of = Marks(topic, store, Mock(), Mock(), Mock(), Mock()).of
+    of = Marks(topic, store, Mock(), Mock(), Mock()).of
     return [(of(AUTHOR, session, 1), of(AUTHOR, session, 2)) for session in sessions]
 
 

@@ -218,7 +218,7 @@ async def test_a_newcomer_gets_neither_earlier_messages_nor_a_gap(world: World) 
 
 
 async def test_a_member_behind_one_that_drops_a_burst_turns_to_the_author(world: World) -> None:
-    """The one between drops what a released sidecar does, and leaves no hole that would show the loss."""
+    """The one between drops the end of a burst, and leaves no hole that would show the loss."""
     author, behind = await world.node(), await world.node()
     between = await world.node(gossip={"announce_capabilities": False})
     world.chain(author, between, behind)

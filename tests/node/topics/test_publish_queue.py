@@ -40,7 +40,7 @@ class Clocks(dict):
 
 
 class PlainNeighbors:
-    """Neighbours that cannot give a verdict, as Rust nodes and released sidecars."""
+    """Neighbours that cannot give a verdict, as Rust nodes."""
 
     def rtt_s(self, peer: EndpointId) -> float:
         return 0.0

@@ -325,7 +325,7 @@ def numbers(node: Node) -> list[int | None]:
 
 
 async def test_an_authors_messages_come_in_order_and_a_lost_one_shows_as_a_gap(attacked: list[Node]) -> None:
-    """An author without a log, such as a released sidecar, is waited for only briefly."""
+    """An author without a log is waited for only briefly."""
     _, m, b, _ = attacked
     for seq in (2, 1, 4):
         inject(m, sealed_by(m, b"%d" % seq, seq=seq))

@@ -266,14 +266,6 @@ def test_a_text_that_opens_under_both_keys_is_not_also_private(monkeypatch):
     assert (access.open(sent), access.is_private(sent)) == (b"text", False)
 
 
-def test_older_versions_are_expected_to_refuse_only_what_has_no_active_author():
-    ada = founded()
-    eve = admitted(ada)
-    end(ada, eve.own)
-    sent = [message(one, b"text") for one in (ada, eve, admitted(eve, "device"))]
-    assert list(map(GroupAccess(ada).is_disputed, sent)) == [False, True, True]
-
-
 def test_large_records_travel_in_frames_that_a_peer_takes():
     ada = founded()
     ben, exchange = admitted(ada), Exchange(ada)

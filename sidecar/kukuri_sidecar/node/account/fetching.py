@@ -177,25 +177,21 @@ class Fetch:
                 await anyio.sleep(POLL_S)
         if not self._completeness.shares(room, self._device):
             raise _Incomplete(OUTSIDE)
-        ours, answer = Inventory(self._files.groups.open[room], self._files), None
+        ours = Inventory(self._files.groups.open[room], self._files)
         await self._catch_up(ours)
-        # Version 0.6.0 neither copies labels nor answers, but its handover may come while we wait.
-        must_answer = any(one.startswith(b"label/") for one in self._driver.written_by(self._device))
         question = random_bytes(self._files.context.rng) + ours.digest
-        if must_answer or ours.unopened or ours.files:
-            persons = ours.membership.access.own_persons
-            answer = await self._ask(ours, question)
-            await self._catch_up(ours)
-            if persons != ours.membership.access.own_persons:  # Messages that were counted open now.
-                ours = Inventory(ours.membership, self._files)
-                await ours.update()
+        persons = ours.membership.access.own_persons
+        answer = await self._ask(ours, question)
+        await self._catch_up(ours)
+        if persons != ours.membership.access.own_persons:  # Messages that were counted open now.
+            ours = Inventory(ours.membership, self._files)
+            await ours.update()
         unreadable = await self._get_files(ours, question, answer.file_list if answer else b"")
         if not ours.is_sound or (answer and not answer.is_sound):
             raise _Incomplete(UNSOUND)
         if answer is None:
-            if must_answer or ours.unopened:
-                raise _Incomplete(UNANSWERED)
-        elif (
+            raise _Incomplete(UNANSWERED)
+        if (
             ours.unopened
             and ours.digest != answer.digest
             and not (answer.has_handed and len(ours.opened) >= answer.opened)

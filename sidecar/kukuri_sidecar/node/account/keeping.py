@@ -54,7 +54,7 @@ class Keeping:
         if state.is_closed or not state.is_whole:
             return
         partners, keepers = state.exchange.partners, set(map(EndpointId, self._home.people.keepers))
-        here = {peer for peer in keepers if peer in partners and partners[peer].reconciles}
+        here = {peer for peer in keepers if peer in partners and partners[peer].has_history}
         self._passes = {peer: one for peer, one in self._passes.items() if peer in here}
         for peer in sorted((self._due & here) - self._passes.keys()):
             number = Asker.KEEPING.first_number(self._context.rng)

@@ -15,7 +15,7 @@ from kukuri_sidecar.node.backup.contents import ENROLLED, INDEX_NAME, is_allowed
 from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, PRIVATE_TOPICS_FILE, TOPICS_FILE
 from kukuri_sidecar.wire.hashes import content_hash
 
-# With this, a summary of the most topics fits into the manifest that 0.3.0 accepts.
+# With this, a summary of the most topics fits into a manifest.
 LISTED_MARKS = 100
 _KINDS = {"group": 1, "history": 2, "state": 4}
 _OF_TOPIC = re.compile(rf"({'|'.join(_KINDS)})-([0-9a-f]{{{MARK_CHARS}}})")

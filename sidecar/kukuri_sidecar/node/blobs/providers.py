@@ -78,9 +78,9 @@ class Providers:
 
     async def vet(self, peer: EndpointId) -> None:
         """Return once the peer may learn the hash. Raises UnknownBlob and the errors of a dial."""
-        if (topic := self.topic) and not self._may_learn(topic, peer):
+        if (topic := self.topic) and not topic.is_member(peer):
             await self._channels.share(peer, topic.topic_id, partial(self._await_proof, topic, peer))
-            if not self._may_learn(topic, peer):
+            if not topic.is_member(peer):
                 raise UnknownBlob("the provider has not proved to be a member of the private topic")
 
     def require_topic(self) -> None:
@@ -99,17 +99,13 @@ class Providers:
     def _may_dial(self, peer: EndpointId) -> bool:
         return peer in self._chosen or not self._peers.absences.is_paused(peer)
 
-    def _may_learn(self, topic: Topic, peer: EndpointId) -> bool:
-        """A released sidecar does not say whether it is a keeper, but no keeper makes tickets."""
-        return topic.is_member(peer) or (peer == self._author and topic.roles.get(peer) == "unknown")
-
     async def _await_proof(self, topic: Topic, peer: EndpointId) -> None:
         peers, is_asked = self._peers, False
         peers.leases.hold(peer, self)
         try:
             await peers.dial(peer, limit_s(topic.context.config, "connect.timeout_ms"))
             with anyio.move_on_after(patience_s(PROOF_S, peers.links.rtt_s(peer), EXCHANGE_ROUND_TRIPS)):
-                while topic.is_open and self.is_possible(peer) and not self._may_learn(topic, peer):
+                while topic.is_open and self.is_possible(peer) and not topic.is_member(peer):
                     is_asked = is_asked or topic.part(Joining).ask_for_proof(peer)
                     await anyio.sleep(PROOF_POLL_S)
         finally:

@@ -22,11 +22,9 @@ ADVICE = {
     "pkarr relay. Set `rendezvous.pkarr` to true, or ask a member for an invitation or a ticket, and join by "
     "that: it works through the relay.",
     "clock_wrong": "The clock of this machine is wrong. That can keep it from finding members by a topic's "
-    "name, and older sidecars may refuse its signed messages. Switch automatic time on; an invitation with a "
-    "peer's address works meanwhile.",
+    "name. Switch automatic time on; an invitation with a peer's address works meanwhile.",
     "clocks_differ": "The clocks of this machine and of a peer differ. That can keep them from meeting by a "
-    "topic's name, and an older sidecar may refuse signed messages. Switch automatic time on, on both "
-    "machines.",
+    "topic's name. Switch automatic time on, on both machines.",
     "identity_copied": "This identity runs twice, as after copying a profile folder, and each copy gets only "
     "some of the messages. End one of them, or give it a new profile folder.",
     "peer_identity_copied": "A peer runs twice with one identity, and each copy gets only some of the "

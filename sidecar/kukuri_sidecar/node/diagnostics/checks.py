@@ -33,7 +33,7 @@ Status = Literal["ok", "warn", "fail", "skipped"]
 # Tolerated clock skew between us and a server: the keys of the rendezvous scheme `tracker` change every
 # minute. It must be well above the 1 s resolution of the HTTP Date header.
 MAX_SKEW_S = 60.0
-# Tolerated clock skew. A released sidecar rejects our signed messages if our clock is ahead by more.
+# Tolerated clock skew. A peer that cannot learn our clock rejects our messages if it is further ahead.
 MAX_PEER_SKEW_S = 30.0
 # Members that search by name in the DHT always share a key below the first skew, and never from the second.
 ALWAYS_MEET_S, NEVER_MEET_S = 2 * EPOCH_OVERLAP_S, EPOCH_S + 2 * EPOCH_OVERLAP_S

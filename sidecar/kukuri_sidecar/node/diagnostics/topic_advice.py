@@ -26,8 +26,8 @@ TEXTS = {  # code: (message, remedy)
         "Keep the app running while the person who invited you is online.",
     ),
     "request_unsent": (
-        "No member or keeper has taken this device's request to join. Version 0.8.0 and older cannot.",
-        "Keep the app running until one with a newer version is online.",
+        "No member or keeper has taken this device's request to join.",
+        "Keep the app running until one is online.",
     ),
     "awaiting_approval": (
         "A member or keeper holds this device's request to join, and no admin's decision has arrived.",
@@ -131,9 +131,10 @@ TEXTS = {  # code: (message, remedy)
         "The shared state has reached `state.max_bytes`, so this device lacks entries of others.",
         "Raise that limit, or delete large entries.",
     ),
-    "history_shorter": (
-        "An older sidecar holds messages that this device's limits of `history` leave out.",
-        "Join with the same `history` on every device.",
+    "update_needed": (
+        "The group's log has a change that this version of the sidecar cannot read, so this device misses it "
+        "and the later ones, even removals.",
+        "Update the app on this device.",
     ),
     "log_incomplete": (
         "This device lacks some of the group's changes of members and keys, so it may list removed devices "

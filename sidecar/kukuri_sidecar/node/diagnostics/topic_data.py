@@ -11,12 +11,10 @@ from kukuri_sidecar.node.diagnostics.topic_advice import Finding, finding
 from kukuri_sidecar.node.insight.insight import NodeView
 from kukuri_sidecar.node.replication.local_copy import LocalCopy
 from kukuri_sidecar.node.topics.comparison import VERSION, Comparison
-from kukuri_sidecar.node.topics.mismatches import left_out
+from kukuri_sidecar.node.topics.mismatches import OLDEST_VERSION, dotted
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId
 
-OLDER = "0.2.0 or older"  # These do not tell their version.
 REJECTED_S = 60.0  # A rejected message is a finding for this long.
 # Ours: longer than the pause after a page at the lowest upload cap, and more than a stray answer.
 NOT_SAVED_S, NOT_SAVED_ANSWERS = 60.0, 5
@@ -30,14 +28,6 @@ def copies_of(node: NodeView, topic: Topic) -> list[LocalCopy]:
     return [one for one in copies if one]
 
 
-def version_of(node: NodeView, topic: Topic, peer: EndpointId) -> str | None:
-    """Return the version that a neighbour claims; None if it is no sidecar or has not told."""
-    if shown := topic.part(Comparison).theirs.get(peer):
-        return ".".join(map(str, shown.version))
-    link = node.peers.links.get(peer)
-    return OLDER if link and link.capabilities and Capability.SYNC_2 not in link.capabilities else None
-
-
 def data_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
     """Yield what stays wrong by itself, and then what only takes time."""
     copies, neighbors = copies_of(node, topic), list(topic.join.neighbors)
@@ -49,10 +39,13 @@ def data_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
         for one in topic.part(Comparison).of(peer):
             yield Finding(one.code, one.message, one.remedy, (peer,))
     for copy in copies:
-        yield from _left_out(node, topic, copy)
+        if copy.SETTING == "state" and (synced := copy.catch_up.synced) and synced.older:
+            yield finding("state_full")
     if topic.rejected and anyio.current_time() < topic.rejected[2] + REJECTED_S:
         yield finding("messages_rejected", [topic.rejected[0]], reason=topic.rejected[1])
     membership = node.groups.open.get(topic.topic_id)
+    if membership and membership.group.needs_update:
+        yield finding("update_needed")
     if (
         membership
         and membership.group.standing in ("active", "waiting")
@@ -97,25 +90,8 @@ def _not_saving(node: NodeView, copy: LocalCopy) -> list[EndpointId]:
     return list(lacks)
 
 
-def version_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
-    """Yield the neighbours whose version differs in more than the last number."""
-    for peer in topic.join.neighbors:
-        shown, version = topic.part(Comparison).theirs.get(peer), version_of(node, topic, peer)
-        if version == OLDER or (shown and shown.version[:2] != VERSION[:2]):
-            yield finding("version_differs", [peer], theirs=version, ours=__version__)
-
-
-def _left_out(node: NodeView, topic: Topic, copy: LocalCopy) -> Iterator[Finding]:
-    """Yield what only catching up shows: a full state, and the settings of older sidecars."""
-    if (synced := copy.catch_up.synced) is None:
-        return
-    if copy.SETTING == "state" and synced.older:
-        yield finding("state_full")
-    for peer, partner in copy.exchange.partners.items():
-        if topic.is_visitor or version_of(node, topic, peer) != OLDER:
-            continue
-        if not partner.has_history:
-            one = left_out(copy.SETTING, is_ours=False)
-            yield Finding(one.code, one.message, one.remedy, (peer,))
-        elif copy.SETTING == "history" and partner.result and partner.result.older:
-            yield finding("history_shorter", [peer])
+def version_findings(topic: Topic) -> Iterator[Finding]:
+    """Yield the neighbours whose version is supported, and differs in more than the last number."""
+    for peer, shown in topic.part(Comparison).theirs.items():
+        if shown.version >= OLDEST_VERSION and shown.version[:2] != VERSION[:2]:
+            yield finding("version_differs", [peer], theirs=dotted(shown.version), ours=__version__)

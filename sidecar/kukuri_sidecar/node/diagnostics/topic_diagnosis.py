@@ -30,11 +30,11 @@ from kukuri_sidecar.node.diagnostics.topic_data import (
     data_findings,
     is_overdue,
     version_findings,
-    version_of,
 )
 from kukuri_sidecar.node.diagnostics.topic_keepers import KeeperCheck
 from kukuri_sidecar.node.diagnostics.topic_meeting import meeting_findings, of_advice
 from kukuri_sidecar.node.insight.insight import Insight, NodeView
+from kukuri_sidecar.node.topics.comparison import Comparison
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.patience import Fixed, patience_s
 from kukuri_sidecar.wire.ids import EndpointId
@@ -163,7 +163,7 @@ class TopicDiagnosis:
         for check in (checks.identity_unique, checks.messages, checks.clock_skew):
             if advice_id := check(found).advice_id:
                 yield of_advice(advice_id)
-        yield from version_findings(node, topic)
+        yield from version_findings(topic)
 
     def _connection_findings(self) -> Iterator[Finding]:
         node, topic = self._node, self._topic
@@ -227,7 +227,7 @@ class TopicDiagnosis:
             sidecars = filter(node.topics.streams.speaks, topic.join.neighbors)
             return not topic.join.neighbors or (
                 self._is_heard()
-                and all(version_of(node, topic, peer) for peer in sidecars)
+                and all(topic.part(Comparison).version_of(peer) for peer in sidecars)
                 and all(copy.catch_up.synced for copy in copies_of(node, topic))
             )
 

@@ -76,6 +76,8 @@ class LogSaver:
 
     def save_sweep(self, size: int) -> None:
         """Note that the history has followed the first ``size`` records, if the file ends with them."""
+        if self._log.unknown_signers:  # The file may have retractions that only a later version reads.
+            return
         if self._file and size == self.saved and not self.is_saving:
             self._writer.submit(partial(self._file.append, [SWEPT]))
 

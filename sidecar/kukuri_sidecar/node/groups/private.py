@@ -6,8 +6,7 @@ from kukuri_sidecar.errors import MessageTooLarge
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.topics.publisher import Published
 from kukuri_sidecar.node.topics.turns import Turn
-from kukuri_sidecar.wire.capabilities import Capability
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.private_files import private_names_in
 from kukuri_sidecar.wire.private_message import MAX_ADDED_BYTES
 from kukuri_sidecar.wire.room_files import tickets_in
@@ -16,7 +15,6 @@ HAS_FILE = (
     "the message names a file, which is not private: other members learn its hash when it is fetched, and "
     "can then fetch it too. Use `sharePrivate` (`share_private` in Python, `for_person` of `blob.add`)"
 )
-IS_OLDER = "the receiver's device {} runs an older version, and shows the message only after an upgrade"
 
 
 def send_private(
@@ -30,10 +28,6 @@ def send_private(
         text = f"payload of {len(payload)} bytes, at most {limit} allowed in a private message: split it"
         raise MessageTooLarge(text, limit=limit, size=len(payload))
     warnings = [HAS_FILE] if tickets_in(payload).keys() - private_names_in(payload) else []
-    for device, grant in membership.group.roster.active.items():
-        known = groups.peers.capabilities(EndpointId(device)) if grant.person.key == person else None
-        if known and Capability.PRIVATE_MESSAGES not in known:
-            warnings.append(IS_OLDER.format(device.hex()))
     outcome = groups.topics.publish(
         *(topic_id, payload),
         neighbors_only=False,

@@ -8,9 +8,6 @@ from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Grant
 from kukuri_sidecar.wire.rulings import Hide
 
-OLDER_SHOW = Note(
-    "older_versions_show_hidden", "members with version 0.8.0 or older still see the hidden messages"
-)
 NOT_HIDDEN = Note("not_hidden", "the person is removed, but the messages are not hidden, as {}", "person")
 UNKNOWN = Note("nothing_to_hide", "nothing is hidden, as the group has taken no message from this device")
 NO_PERSON = "only the messages of a whole person can be hidden: name no keeper, and leave out device_only"
@@ -27,14 +24,12 @@ def check(group: Group, name: bytes, *, device_only: bool) -> None:
         raise NotPermitted("nobody can hide their own messages: retract them instead", needs="nobody")
 
 
-def hide(group: Group, person: Grant) -> Note:
-    """Hide a person whose removal is in the log."""
+def hide(group: Group, person: Grant) -> Note | None:
+    """Hide a person whose removal is in the log; return a note if that fails."""
     reason = "the removal is not final: repeat the call once an admin has decided on those in doubt"
     if person.key not in group.rulings.hidden and group.roster.is_out_for_good(person):
         try:
             group.rule(person.key, Hide(True))
         except LimitReached as error:
             reason = error.message
-    return (
-        OLDER_SHOW if person.key in group.rulings.hidden else NOT_HIDDEN.of(person.key.hex(), shown=[reason])
-    )
+    return None if person.key in group.rulings.hidden else NOT_HIDDEN.of(person.key.hex(), shown=[reason])

@@ -120,6 +120,10 @@ class Groups(Service):
         if self.follower:
             self.follower.wake()
 
+    def needs_update(self) -> bool:
+        """Return whether a group's log has a record that only a later version can read."""
+        return any(one.group.needs_update for one in self.open.values())
+
     def is_nearly_full(self) -> bool:
         """Return whether the user has nearly used up a share of some group's log."""
         return any(one.group.is_share_nearly_full for one in self.open.values())

@@ -1,6 +1,6 @@
 """Which of our own stored messages a neighbour has received, as runs of numbers for each session.
 
-They have a table of their own, which released versions leave alone, so a mark rewrites no message.
+They have a table of their own, so a mark rewrites no message.
 """
 
 from __future__ import annotations
@@ -56,10 +56,10 @@ class Acked:
             self._add(source, _decode(raw))
             self.unsaved[source] = self._edges(source)
 
-    def runs(self, source: bytes, first: int, last: int, *, is_acked: bool) -> Iterator[tuple[int, int]]:
-        """Yield the first and last number of each marked, or each unmarked, part of a range."""
+    def unmarked(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, int]]:
+        """Yield the first and last number of each unmarked part of a range."""
         edges = self._edges(source)
-        for start, end in _pairs(edges if is_acked else (0, *edges, 1 << 32)):
+        for start, end in _pairs((0, *edges, 1 << 32)):
             if max(start, first) <= min(end - 1, last):
                 yield max(start, first), min(end - 1, last)
 

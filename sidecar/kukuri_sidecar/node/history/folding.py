@@ -98,7 +98,7 @@ def edited(original: Content, changes: Fields) -> bytes | None:
 def encode_edit(
     target: bytes, number: int, changes: Mapping[str, object], known: Mapping[str, object] | None = None
 ) -> bytes:
-    """Return the payload of an edit. It repeats ``known`` before its number, as 0.5.0 reads only one edit."""
+    """Return the payload of an edit. It repeats ``known`` before its number, for who lacks earlier edits."""
     repeated = {name: one for name, one in (known or {}).items() if name not in changes}
     return _encode({"kind": "edit", "target": target.hex(), **repeated, NUMBER: number, **changes})
 

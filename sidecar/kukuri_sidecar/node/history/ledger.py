@@ -44,7 +44,7 @@ COMMIT;
 # The flags of a row, besides ``OUR_RETRACTION`` of ``proto.history.store``.
 SORTED = 1  # Cursors pass it in the order of time, together with its burst.
 LATE = 2
-ALONE = 4  # It is ours, and no neighbour has been sent it. Released versions report the loss of only these.
+ALONE = 4  # It is ours, and no neighbour has been sent it.
 HEARD = 8  # Only a cursor's past has it: it was passed before it was stored, or retracts nothing that we had.
 OURS = 16  # We wrote it and have watched for its mark, so its deletion without one is a loss.
 AGAIN = 32  # It has taken the place of the same message, which read differently when it first arrived.

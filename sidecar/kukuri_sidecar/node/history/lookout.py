@@ -25,7 +25,7 @@ PAUSES_S = (0.5, 2.0, 8.0, 32.0)
 STEP_S = 0.05  # This paces the neighbour's work and the host's events.
 REST_S = 1.0  # Each step that found nothing puts off the next look, as a neighbour may never take old ones.
 ANSWER_S = 2.0  # A full inbox drops questions.
-MAX_ASKED = 1_024  # A neighbour without outlines is asked for about this many verdicts in one look.
+MAX_ASKED = 1_024  # A neighbour without a history is asked for about this many verdicts in one look.
 
 
 class _Look(Struct):
@@ -48,10 +48,9 @@ class Lookout:
         exchange: HistoryExchange,
         send: Callable[[EndpointId, bytes], None],
         seen: Callable[[EndpointId, MessageId, bytes], None],
-        wake: Callable[[], None],
     ) -> None:
         self._topic, self._store, self._exchange = topic, store, exchange
-        self._context, self._send, self._seen, self._wake = topic.context, send, seen, wake
+        self._context, self._send, self._seen = topic.context, send, seen
         self._looks: dict[EndpointId, _Look] = {}
 
     def look_at(self, peer: EndpointId) -> None:
@@ -87,13 +86,13 @@ class Lookout:
         look = self._looks.get(peer)
         if not (look and look.holdings) or (held := look.holdings.on_outline(outline)) is None:
             return False
-        self.found(peer, held)
+        self._found(peer, held)
         look.idle_steps += not held
         look.due_at = anyio.current_time() + STEP_S
         self._arm()
         return True
 
-    def found(self, peer: EndpointId, positions: Iterable[bytes]) -> None:
+    def _found(self, peer: EndpointId, positions: Iterable[bytes]) -> None:
         """Note that a neighbour has shown the messages at these positions."""
         if self._topic.queue:  # Its messages are about to get receipts, and must be reported once.
             return
@@ -132,7 +131,7 @@ class Lookout:
         rows = next(look.batches, None) if len(look.asked) < MAX_ASKED else None
         if rows is None:
             return self._end(peer, look, now)
-        if rows and exchange.partners[peer].reconciles:
+        if rows and exchange.partners[peer].has_history:
             number = Asker.LOOKOUT.first_number(self._context.rng)
             look.holdings = Holdings(self._store, (row.position for row in rows), number)
         elif rows:
@@ -144,8 +143,5 @@ class Lookout:
     def _end(self, peer: EndpointId, look: _Look, now: float) -> float:
         has_asked, rest_s = bool(look.asked or look.holdings), REST_S * look.idle_steps
         look.batches, look.holdings, look.rest_until = None, None, now + rest_s
-        if look.asked and look.tries > 1:
-            self._exchange.fetch_from(peer, now)
-            self._wake()
         is_over = look.tries >= len(PAUSES_S) or (look.tries and not has_asked)
         return inf if is_over else max(rest_s, PAUSES_S[look.tries])

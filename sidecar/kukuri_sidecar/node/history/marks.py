@@ -43,10 +43,9 @@ class Marks:
         store: HistoryStore,
         exchange: HistoryExchange,
         send: Callable[[EndpointId, bytes], None],
-        wake: Callable[[], None],
         on_change: Callable[[], None],
     ) -> None:
-        self.lookout = Lookout(topic, store, exchange, send, self.seen, wake)
+        self.lookout = Lookout(topic, store, exchange, send, self.seen)
         self._topic, self._store, self._on_change = topic, store, on_change
         self._context, self._topic_hex = topic.context, topic.topic_id.hex()
         self._in_flight: dict[bytes, bytes] = {}  # Numbers by id, oldest first.

@@ -1,4 +1,4 @@
-"""History files of version 1, which released sidecars write, and spare files, which have the same table.
+"""History files of version 1, and spare files, which have the same table.
 
 Every function blocks: call it in a thread.
 """
@@ -58,7 +58,7 @@ def read(path: Path) -> OldFile:
             raise sqlite3.DatabaseError("not a regular file")
         with closing(sqlite3.connect(path, timeout=LOCK_WAIT_S)) as database:
             check_pages(database)
-            # A released sidecar that was killed at once has left a file without a table.
+            # A kill right after its creation has left a file without a table.
             has_table = database.execute("SELECT count(*) FROM sqlite_master").fetchall() != [(0,)]
             found = (
                 database.execute("SELECT position, envelope, checksum FROM messages").fetchall()

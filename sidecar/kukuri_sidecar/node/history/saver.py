@@ -1,4 +1,4 @@
-"""Adds to the saver the history's files of version 1: those of released sidecars, and the spare file."""
+"""Adds to the saver the history's files of version 1: those that an old profile has, and the spare file."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class HistorySaver(Saver):
 
     async def _add_old(self, old: old_files.OldFile) -> None:
         store = self._store
-        # If the disk fails, the rows stay in memory, where released sidecars kept them too.
+        # If the disk fails, the rows stay in memory.
         while old.rows:
             for kind, position, content in old.rows[-IMPORT_ROWS:][::-1]:
                 store.add(kind, position, content, SORTED)

@@ -386,7 +386,7 @@ class HistoryStore(SqlStore):
         read = "SELECT source, low, high FROM sources WHERE source BETWEEN ? AND ? AND count"
         read += f" AND {self.acked.may_lack()} ORDER BY -time"
         for source, low, high in self._query(read, (author, author + b"\xff" * 4)):
-            for first, last in self.acked.runs(source, low, high, is_acked=False):
+            for first, last in self.acked.unmarked(source, low, high):
                 while rows := self._rows(
                     OF_NUMBERS,
                     (source + first.to_bytes(4), source + last.to_bytes(4)),
@@ -397,19 +397,6 @@ class HistoryStore(SqlStore):
                     yield [
                         row for row in reversed(rows) if row.kind == Kind.MESSAGE and row.position >= start
                     ]
-
-    def without_unacked(self, author: bytes, ranges: Sequence[SeqRange]) -> tuple[SeqRange, ...]:
-        """Return ``ranges`` without an author's stored numbers that have no mark."""
-        kept, added = [], []
-        for source, first, last in ranges:
-            low = self._source(source).low if source.startswith(author) else 0
-            if not low or first < low:
-                kept.append((source, first, min(last, low - 1) if low else last))
-            if low:
-                added += [
-                    (source, *run) for run in self.acked.runs(source, max(first, low), last, is_acked=True)
-                ]
-        return (*kept, *added)[:MAX_RANGES]
 
     # --- writing -------------------------------------------------------------------------------------------
 

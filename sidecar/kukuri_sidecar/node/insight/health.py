@@ -82,6 +82,7 @@ class Facts(Struct, frozen=True):
     is_state_full: bool = False
     is_blob_store_full: bool = False
     is_log_share_full: bool = False
+    needs_update: bool = False  # True if a group's log has a record of an unknown kind.
     backups: int = 0  # Counts the damaged files that were moved aside.
 
 
@@ -353,6 +354,14 @@ def _peers(facts: Facts, times: _Times, now: float) -> HealthVerdict:
 
 
 def _topics(facts: Facts, times: _Times, now: float) -> HealthVerdict:
+    verdict = _neighbors(facts, times, now)
+    if not facts.needs_update:
+        return verdict
+    detail = "a group's log has a change that this version cannot read: update the app"
+    return HealthVerdict("failed" if verdict.state == "failed" else "degraded", detail, verdict.last_error)
+
+
+def _neighbors(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     topics = facts.topics
     count = _count(topics)
     if not count:

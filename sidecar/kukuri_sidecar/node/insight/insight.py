@@ -256,6 +256,7 @@ class Insight(Service):
             is_blob_store_full=survey.is_blob_store_full,
             is_state_full=survey.is_state_full,
             is_log_share_full=survey.is_log_share_full,
+            needs_update=survey.needs_update,
             backups=profile.backups if profile else 0,
         )
 

@@ -39,6 +39,7 @@ class Survey:
         self.topics = TopicHealth(joined=0, joining=0, isolated=0, paused=0)
         self.places = self.starved = self.received = self.published = 0
         self.is_history_full = self.is_state_full = self.is_blob_store_full = self.is_log_share_full = False
+        self.needs_update = False
         self.message_rates = Rates()
 
     def update(self, now: float, *, is_complete: bool) -> None:
@@ -50,6 +51,7 @@ class Survey:
             self.is_state_full = services.shared_states.is_nearly_full
             self.is_blob_store_full = services.blobs.is_nearly_full()
             self.is_log_share_full = services.groups.is_nearly_full()
+            self.needs_update = services.groups.needs_update()
         is_due = is_complete or now // TOPICS_S != before // TOPICS_S
         if is_due or topics.joined + topics.joining + topics.isolated <= MANY_TOPICS:
             states = services.topics.states()

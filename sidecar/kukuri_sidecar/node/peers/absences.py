@@ -26,7 +26,6 @@ from kukuri_sidecar.node.peers.nudges import MAX_NUDGED, Nudges, Place
 from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords
 from kukuri_sidecar.node.service import Fill, NodeContext, Signal
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_ip_literal
-from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId
 
 # All of these are ours.
@@ -91,11 +90,9 @@ class Absences:
         peer.backoff.note_tried((*self._book.hosts(endpoint_id), *self._book.relays(endpoint_id)))
 
     def note_seen(self, endpoint_id: EndpointId) -> None:
-        """Record that a connected peer is still here, if its version calls on its return."""
+        """Record that a connected peer is still here, if it is a sidecar and so calls on its return."""
         if (peer := self._records.get(endpoint_id)) and peer.connections:
-            # Both came with 0.4.0.
-            calls = peer.capabilities and Capability.PRIVATE_MESSAGES in peer.capabilities
-            self._book.note_caller(endpoint_id, self._context.wall_ms() if calls else 0)
+            self._book.note_caller(endpoint_id, self._context.wall_ms() if peer.capabilities else 0)
 
     def review_pauses(self) -> None:
         """Shorten the long pauses whose conditions no longer hold."""
@@ -130,7 +127,7 @@ class Absences:
         places = {
             one: for_s for one, for_s in places.items() if self._book.may_dial(one.host, HostPort(*one))
         }
-        # Up to 0.3.0, a sidecar may wake believing that it is still connected, and then never calls.
+        # A peer whose connection has timed out may believe that it is still connected, and so not call.
         relay_for_s = ASLEEP_FOR_S - (now - peer.vanished_at)
         urls = self._book.relays(endpoint_id)
         if not (may_call and self.will_call(endpoint_id, peer)):

@@ -31,7 +31,7 @@ from kukuri_sidecar.wire.hello_message import (
 from kukuri_sidecar.wire.ids import EndpointId
 
 # We send a hello request up to this many times, because it travels in an unreliable QUIC datagram. We then
-# give up, because older versions of this program never respond.
+# give up, because a peer may never respond.
 ATTEMPTS = 3
 RETRY_S = 1.0
 # We ignore responses that take longer than this. Our estimate of the peer's clock can be off by half the

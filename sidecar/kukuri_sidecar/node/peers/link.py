@@ -276,7 +276,7 @@ class Link:
         self.is_finishing = True
 
     def finish_topic(self, topic_id: TopicId) -> None:
-        """End our stream for a topic, unless it is the last: released sidecars would close the connection."""
+        """End our stream for a topic, unless it is the last, as a peer may close a connection without any."""
         if self.held.size:
             self._put_held(topic_id)
             self.flush(anyio.current_time())

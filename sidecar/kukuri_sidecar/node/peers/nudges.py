@@ -1,7 +1,7 @@
 """Sends a tiny datagram, a nudge, to each address at which we wait for somebody.
 
 That keeps our router open for their call, and an answer shows that they are back. A nudge looks like a packet
-of an unknown QUIC connection, so released sidecars answer it too, with a stateless reset.
+of an unknown QUIC connection, so a sidecar answers it with a stateless reset.
 """
 
 from __future__ import annotations

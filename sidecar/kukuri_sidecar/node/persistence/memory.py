@@ -35,7 +35,7 @@ from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 from kukuri_sidecar.wire.relay_url import canonical_relay_url
 
 TOPICS_FILE = "topics.json"
-# Older versions would take a private topic in ``TOPICS_FILE`` for a public one.
+# Private topics have a file of their own, as it holds their keys.
 PRIVATE_TOPICS_FILE = "private-topics.json"
 GROUPS_FILE = "groups.json"  # And they would take a group's member for a private topic's keeper.
 TRACES_FILE = "topic-traces.json"
@@ -217,13 +217,10 @@ def held_opinions(opinions: Opinions) -> list[RememberedOpinion]:
 def held_bans(reputation: Reputation, wall_ms: WallMs) -> list[RememberedBan]:
     """Return the peers that are banned for misconduct."""
     now, now_ms = anyio.current_time(), wall_ms()
-    # Release 0.1.0 does not know the ban reason FALSE_HISTORY and would drop the ban after a downgrade. Save
-    # the reason as MALFORMED instead.
-    saved_as = {Fault.FALSE_HISTORY: Fault.MALFORMED}
     return [
         RememberedBan(
             peer.hex(),
-            saved_as.get(ban.reason, ban.reason),
+            ban.reason,
             round(now_ms + MS_PER_S * (ban.until - now)),
             ban.count,
         )
@@ -261,7 +258,7 @@ class _PrivateTopic(RememberedTopic, frozen=True):
 class _PrivateTopicsFile(Struct, omit_defaults=True):
     version: Literal[1]
     topics: Entries[_PrivateTopic]
-    # The home of an account. Older versions keep this field and back it up, but do not join what it lists.
+    # The home of an account.
     homes: Entries[_PrivateTopic] = []
 
 

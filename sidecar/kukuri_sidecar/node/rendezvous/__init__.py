@@ -5,7 +5,7 @@ only an address, we dial it and learn the id from the QUIC handshake. A gossip J
 peer is a member.
 
 The ``pkarr_*`` modules keep a roster at the pkarr relays, for members who share no DHT. That is no scheme,
-because released versions reject invitations that name an unknown one.
+because an invitation that names an unknown one is rejected.
 
 ``local_network`` finds members that advertise the topic by mDNS. Rust iroh nodes do not advertise their
 topics, so we have to guess. While we have no neighbour in a topic, we send a Join to two local iroh nodes

@@ -146,8 +146,7 @@ class TopicLines:
         link = sender.links.get(peer)
         if link is None or not link.intake.has_room(now):
             return 0
-        # At a peer of version 0.2.0, a second Get ends the answer to the first.
-        if not link.capabilities or self.is_outdated(peer) or sender.links.bandwidth.is_down_capped:
+        if not link.capabilities or sender.links.bandwidth.is_down_capped:
             return 1
         gets = sender.pace(link).window.gets(link.connection.rtt_s or 0, now)
         gets = min(
@@ -173,7 +172,7 @@ class TopicLines:
         if (keeps := self._keeps(peer)) is not None:
             return keeps
         link = self._sender.links.get(peer)
-        return bool(link and link.capabilities and Capability.SYNC_2 in link.capabilities)
+        return bool(link and link.capabilities)
 
     def paged_at(self, peer: EndpointId) -> float:
         """Return when a page that we have asked for, in any topic, last came from the peer."""
@@ -184,11 +183,6 @@ class TopicLines:
         """Count ``done`` rows that were read on the peer's behalf; return whether we may read more."""
         link = self._sender.links.get(peer)
         return link is not None and not self._sender.pace(link).rows.charge(anyio.current_time(), done)
-
-    def is_outdated(self, peer: EndpointId) -> bool:
-        """Return whether the peer has shown itself to be of version 0.2.0 or older."""
-        link = self._sender.links.get(peer)
-        return bool(link and link.capabilities and Capability.SYNC_2 not in link.capabilities)
 
     def take_turn(self, peer: EndpointId) -> bool:
         """Queue up for fetching from the peer, and return whether it is this topic's turn."""

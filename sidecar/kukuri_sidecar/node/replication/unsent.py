@@ -105,7 +105,7 @@ class Unsent:
     async def can_be_sent(self) -> bool:
         """Return whether something is unsent, and a neighbour is there that could show it."""
         copy = self._copy
-        has_taker = any(one.reconciles for one in copy.exchange.partners.values())
+        has_taker = any(one.has_history for one in copy.exchange.partners.values())
         return has_taker and copy.is_whole and await self.exists()
 
     def lacks(self) -> dict[EndpointId, Lack]:
@@ -245,7 +245,7 @@ class Unsent:
         while self._sent < until:
             now, peers = (
                 anyio.current_time(),
-                [peer for peer, one in exchange.partners.items() if one.reconciles],
+                [peer for peer, one in exchange.partners.items() if one.has_history],
             )
             self._handovers = {peer: self._handovers.get(peer) or begin() for peer in peers}
             stepped_at = {peer: stepped_at.get(peer, -inf) for peer in peers}

@@ -1,6 +1,6 @@
 """Spreads the files of a large message or value over several references (docs/wire/room-files.md).
 
-Each part looks like the reference of an entry, so released keepers hold its files too.
+Each part looks like the reference of an entry, so keepers hold its files in the same way.
 """
 
 from __future__ import annotations

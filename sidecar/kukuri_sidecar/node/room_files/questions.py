@@ -19,7 +19,6 @@ from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.room_files import (
     ANSWER,
-    RESUMING,
     SEALED_PIECE_BYTES,
     SKIPPED,
     Question,
@@ -106,10 +105,8 @@ async def asking(
             grace_s = resume.pieces / SKIPPED_PIECES_PER_S if resume else 0
             waiting.deadline = anyio.current_time() + patience_s(least_s, connection.rtt_s) + grace_s
             proof = topic_proof(topic.topic_id, topic.keys, connection.binding, peers.own_id)
-            question = Question(wants_data, topic_hint(topic.topic_id, topic.keys), proof, name)
-            if resume and not await _can_resume(peers, line, question):
-                resume = None
-            stream = stack.enter_context(closing(await line.ask(question._replace(resume=resume))))
+            question = Question(wants_data, topic_hint(topic.topic_id, topic.keys), proof, name, resume)
+            stream = stack.enter_context(closing(await line.ask(question)))
             answer = Answer(peers, stream)
             status, answer.size = ANSWER.unpack(await answer.read(ANSWER.size, grace_s))
             if resume and status == Status.HELD:
@@ -125,15 +122,6 @@ async def asking(
         if wants_data and not peers.links.bandwidth.is_down_capped:
             connection.widen(stream.id, min(answer.size, WINDOW_BYTES))
         yield answer
-
-
-async def _can_resume(peers: PeerPool, line: _Line, question: Question) -> bool:
-    """Ask on this very connection, as a question that resumes would end a node of version 0.2.0."""
-    with closing(await line.ask(question._replace(wants_data=False, name=RESUMING))) as stream:
-        try:
-            return await Answer(peers, stream).read(ANSWER.size) == ANSWER.pack(Status.HELD, 0)
-        except TransferStalled:
-            return False
 
 
 class _Line(Channel):

@@ -1,6 +1,6 @@
 """Records which files are in the trash, and for how much longer (docs/reference/files.md#the-trash).
 
-Their data and their other rows stay where they are, so version 0.3.0 takes them for ordinary files.
+Their data and their other rows stay where they are.
 """
 
 from __future__ import annotations

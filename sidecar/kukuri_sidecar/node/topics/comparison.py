@@ -12,7 +12,7 @@ from kukuri_sidecar import __version__
 from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.events import TopicMismatchEvent
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.mismatches import Mismatch, left_out, mismatches
+from kukuri_sidecar.node.topics.mismatches import OLDEST_VERSION, Mismatch, dotted, mismatches, too_old
 from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.streams import Told, TopicStreams
 from kukuri_sidecar.node.topics.topic import Part, Topic
@@ -23,6 +23,7 @@ from kukuri_sidecar.wire.shown_settings import ShownSettings
 # A host may reach its settings in several joins, and a neighbour that asks in a loop gets few answers.
 GATHER_S = 0.5
 VERSION = tuple(map(int, re.findall(r"\d+", __version__)[:3]))
+VERSIONLESS = "0.2.0 or older"
 
 _log = logging.getLogger(__name__)
 
@@ -34,7 +35,6 @@ class Comparison(Part):
         super().__init__(topic)
         self.theirs: dict[EndpointId, ShownSettings] = {}
         self._streams = streams
-        self._offers: dict[EndpointId, Capability] = {}  # All that older sidecars show of their settings.
         self._sent: dict[EndpointId, ShownSettings] = {}
         self._lacks = {"history": False, "state": False}
         self._warned: set[tuple[str, bool]] = set()
@@ -42,15 +42,17 @@ class Comparison(Part):
 
     def of(self, peer: EndpointId) -> list[Mismatch]:
         """Return what keeps data from passing between us and a neighbour."""
-        ours = self._ours()
+        theirs, is_keeper = self.theirs.get(peer), self.topic.is_keeper(peer)
+        found = list(mismatches(self._ours(), theirs, is_keeper=is_keeper)) if theirs else []
+        if (version := self.version_of(peer)) and (theirs is None or theirs.version < OLDEST_VERSION):
+            found.insert(0, too_old(version, is_keeper=is_keeper))
+        return found
+
+    def version_of(self, peer: EndpointId) -> str | None:
+        """Return the version that a neighbour claims; None if it is no sidecar or has not told."""
         if theirs := self.theirs.get(peer):
-            return list(mismatches(ours, theirs, is_keeper=self.topic.is_keeper(peer)))
-        offers = Capability(0) if ours.is_visitor else self._offers.get(peer, Capability(0))
-        missed = {
-            "state": Capability.STATE in offers and not ours.state_bytes,
-            "history": Capability.HISTORY in offers and not ours.history_bytes,
-        }
-        return [left_out(setting, is_ours=True) for setting, is_missed in missed.items() if is_missed]
+            return dotted(theirs.version)
+        return VERSIONLESS if self._streams.is_versionless(peer) else None
 
     def keeps(self, peer: EndpointId, setting: str) -> bool | None:
         """Return whether a neighbour has ``history`` or ``state``; None while it may still tell."""
@@ -71,7 +73,7 @@ class Comparison(Part):
     def close(self) -> None:
         """Forget the neighbours."""
         self.topic.context.timer_queue.cancel(self)
-        self.theirs, self._offers, self._sent, self._due_at = {}, {}, {}, inf
+        self.theirs, self._sent, self._due_at = {}, {}, inf
 
     def neighbor_up(self, peer: EndpointId) -> None:
         """Show a neighbour our settings soon."""
@@ -84,11 +86,11 @@ class Comparison(Part):
 
     def neighbor_down(self, peer: EndpointId, reason: NeighborDownReason) -> None:
         """Forget a neighbour."""
-        for known in (self.theirs, self._offers, self._sent):
+        for known in (self.theirs, self._sent):
             known.pop(peer, None)
 
     def told(self, peer: EndpointId, message: Told) -> None:
-        """Take a neighbour's settings or offer."""
+        """Take a neighbour's settings or capabilities."""
         if peer not in self.topic.join.neighbors:
             return
         if isinstance(message, ShownSettings):
@@ -96,8 +98,7 @@ class Comparison(Part):
             if message.asks:
                 self._sent.pop(peer, None)
             self._book()
-        elif isinstance(message, Capability) and peer not in self.theirs:
-            self._offers[peer] = self._offers.get(peer, message) | message
+        elif isinstance(message, Capability) and self._streams.is_versionless(peer):
             self._book()
 
     def _book(self) -> None:

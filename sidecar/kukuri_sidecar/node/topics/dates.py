@@ -17,7 +17,7 @@ class Dates:
         self._other_ms = 0
         self._early_ms = 0  # The last date that was too far ahead. Our clock may get there before we answer.
         self._own_ms = 0
-        self.taken_at_ms = 0  # Our clock at the last ``take``.
+        self._taken_at_ms = 0  # Our clock at the last ``take``.
         self._has_read_history = False
 
     def note(self, date_ms: int) -> None:
@@ -36,9 +36,9 @@ class Dates:
             self._has_read_history = True
             self.note(history.newest_ms(limit_ms))
         # Without this condition, a burst of over 1,000 messages a second would outrun the clock.
-        date_ms = max(now_ms, self._own_ms + (now_ms > self.taken_at_ms))
+        date_ms = max(now_ms, self._own_ms + (now_ms > self._taken_at_ms))
         for other_ms in (self._other_ms, self._early_ms):
             if date_ms <= other_ms <= limit_ms:
                 date_ms = other_ms + 1
-        self._own_ms, self.taken_at_ms = min(date_ms, limit_ms), now_ms
+        self._own_ms, self._taken_at_ms = min(date_ms, limit_ms), now_ms
         return self._own_ms

@@ -8,10 +8,14 @@ from typing import NamedTuple
 from kukuri_sidecar.wire.shown_settings import ShownSettings
 
 US, THEM = "this device", "another member"
+OLDEST_VERSION = (0, 10, 0)  # We are tested with members and keepers from this release on.
 
 
 class Mismatch(NamedTuple):
-    """``setting`` is a param of ``topic.join``; ``is_ours`` says that this node is the one to lack data."""
+    """``setting`` is a param of ``topic.join``, or "version".
+
+    ``is_ours`` says that this node is the one to lack data.
+    """
 
     code: str
     setting: str
@@ -33,7 +37,20 @@ def mismatches(ours: ShownSettings, theirs: ShownSettings, *, is_keeper: bool = 
                 yield one
 
 
-def left_out(setting: str, *, is_ours: bool) -> Mismatch:
+def too_old(version: str, *, is_keeper: bool) -> Mismatch:
+    """Describe a neighbour whose version is before ``OLDEST_VERSION``."""
+    who, owner = ("A keeper", "operator") if is_keeper else (THEM.capitalize(), "owner")
+    message = f"{who} runs version {version} of the sidecar, which is too old, so data may not pass."
+    remedy = f"Ask its {owner} to update it to {dotted(OLDEST_VERSION)} or newer."
+    return Mismatch("version_too_old", "version", False, message, remedy)
+
+
+def dotted(version: tuple[int, ...]) -> str:
+    """Return a version as text."""
+    return ".".join(map(str, version))
+
+
+def _left_out(setting: str, *, is_ours: bool) -> Mismatch:
     """Describe that one side has no ``state`` or no ``history``."""
     who = (US if is_ours else THEM).capitalize()
     what = "the shared state" if setting == "state" else "earlier messages"
@@ -57,12 +74,12 @@ def _losses(taker: ShownSettings, giver: ShownSettings, *, is_ours: bool) -> Ite
     elif taker.is_raw and giver.signs and not _drops_unsigned(giver, taker):
         yield differs("mode_differs", modes, f"cannot unpack the signed messages of {other}")
     if giver.state_bytes and not taker.state_bytes:
-        yield left_out("state", is_ours=is_ours)
+        yield _left_out("state", is_ours=is_ours)
     elif taker.lacks_state and taker.state_bytes < giver.state_bytes:
         sizes = taker.state_bytes, giver.state_bytes
         yield differs("state_smaller", {"state.max_bytes": sizes}, f"lacks entries that {other} holds")
     if giver.history_bytes and not taker.history_bytes:
-        yield left_out("history", is_ours=is_ours)
+        yield _left_out("history", is_ours=is_ours)
     elif taker.lacks_history and (limits := _lower_limits(taker, giver)):
         yield differs("history_shorter", limits, f"lacks older messages that {other} holds")
     if taker.max_message_bytes < giver.max_message_bytes:

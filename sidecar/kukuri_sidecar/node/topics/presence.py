@@ -121,8 +121,7 @@ class Presence(Part):
 
     def _send(self, messages: Outgoing) -> None:
         for peer, message in messages:
-            if not self._streams.is_released(peer):
-                self._streams.tell(peer, self.topic.topic_id, message)
+            self._streams.tell(peer, self.topic.topic_id, message)
 
     def _report(self, roll: Roll, changes: Iterable[Change]) -> None:
         """Emit the changes, and set the roll's timer."""

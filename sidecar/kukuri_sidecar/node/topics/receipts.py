@@ -189,7 +189,7 @@ class Receipts:
             return
         flaw = None
         if receipt.signed_ms is not None:
-            # A released sidecar cannot say that it refuses a message, but its clock tells us.
+            # A neighbour without verdicts cannot say that it refuses a message, but its clock tells us.
             self._clocks.refresh(peer)
             if (clock_ms := self._clocks.clock_ms(peer)) is not None:
                 flaw = timestamp_flaw(clock_ms - receipt.signed_ms)

@@ -7,7 +7,7 @@ from typing import TypeAlias
 from weakref import WeakKeyDictionary
 
 import anyio
-from msgspec import Struct, field
+from msgspec import Struct
 
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.link import MAX_BACKLOG_BYTES, Frame, Link
@@ -15,7 +15,6 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.topics.circles import Circles
 from kukuri_sidecar.node.topics.gate import Gate
 from kukuri_sidecar.node.topics.waiting_frames import WaitingFrames
-from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.capabilities import OURS, POOL_FULL, Capability, control_body, decode_capabilities
 from kukuri_sidecar.wire.delivery import PREFIX, DeliveryMessage, decode_delivery, encode_delivery
 from kukuri_sidecar.wire.gossip_messages import decode_with_trailer, frame
@@ -26,10 +25,6 @@ from kukuri_sidecar.wire.shown_settings import (
     decode_settings,
     encode_settings,
 )
-
-# A released sidecar gets at most this many of our signed messages a second. It would drop more anyway, and it
-# bans a peer that stays above 1,100 frames.
-RELEASED_PUSH_PER_S = 200.0
 
 Told: TypeAlias = DeliveryMessage | Capability | ShownSettings
 """What a sidecar sends on a topic's stream besides gossip."""
@@ -48,9 +43,6 @@ class _LinkState(Struct):
     has_said_hello: bool = False  # True once we have sent our capabilities.
     has_heard_hello: bool = False  # True once the peer has sent its capabilities; Rust iroh never does.
     speaks: bool = False  # True if the peer understands the messages of ``wire.delivery``.
-    signed_rate: TokenBucket = field(
-        default_factory=lambda: TokenBucket(RELEASED_PUSH_PER_S, RELEASED_PUSH_PER_S)
-    )
 
 
 class TopicStreams:
@@ -123,10 +115,10 @@ class TopicStreams:
             state.speaks if state.has_heard_hello else Capability.DELIVERY in self._peers.capabilities(peer)
         )
 
-    def is_released(self, peer: EndpointId) -> bool:
-        """Return whether the peer is a sidecar from before the delivery contract."""
+    def is_versionless(self, peer: EndpointId) -> bool:
+        """Return whether the peer is a sidecar too old to show its settings, which hold the version."""
         link = self._links.get(peer)
-        return link is not None and self._states[link].has_heard_hello and not self._states[link].speaks
+        return bool(link and link.capabilities and Capability.SYNC_2 not in link.capabilities)
 
     def has_greeted(self, peer: EndpointId) -> bool:
         """Return whether the peer has sent its capabilities, which Rust iroh never does."""
@@ -272,7 +264,7 @@ class TopicStreams:
             self._queue(link, Frame(topic_id, frame(body, self.max_frame_bytes(topic_id))))
             self.flush(anyio.current_time())
 
-    def send(self, peer: EndpointId, item: Frame, *, is_greeting: bool, is_own_signed: bool) -> bool:
+    def send(self, peer: EndpointId, item: Frame, *, is_greeting: bool) -> bool:
         """Queue a gossip frame and dial if needed; return False if the peer is blocked or in backoff."""
         link = self._links.get(peer)
         if link is None:
@@ -281,8 +273,7 @@ class TopicStreams:
         gate = self._gates.get(item.topic_id) if is_greeting else None
         if gate and (link in gate.proven or peer in gate.waiting):
             gate.prove(link)
-        if not is_own_signed or self._may_push(self._states[link]):
-            self._queue(link, item)
+        self._queue(link, item)
         return True
 
     def flush(self, now: float) -> None:
@@ -292,10 +283,6 @@ class TopicStreams:
         dirty, self._dirty = self._dirty, {}
         for link in dirty:
             link.flush(now)
-
-    def _may_push(self, state: _LinkState) -> bool:
-        """Limit the rate of our own signed messages to a released sidecar."""
-        return state.speaks or not state.has_heard_hello or state.signed_rate.take(anyio.current_time())
 
     def _queue(self, link: Link, item: Frame) -> None:
         if (gate := self._gates.get(item.topic_id)) and link not in gate.proven:

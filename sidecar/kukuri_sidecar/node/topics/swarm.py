@@ -56,7 +56,6 @@ from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS
 from kukuri_sidecar.proto.score import MAX_RATED, Fault
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
-from kukuri_sidecar.wire.envelope import MAGIC
 from kukuri_sidecar.wire.gossip_messages import (
     Disconnect,
     ForwardJoin,
@@ -377,13 +376,10 @@ class Swarm(StreamHandler):
         else:
             item = Frame(effect.topic_id, data, is_last=isinstance(message, Disconnect))
         may_need_peer = isinstance(message, Join | Neighbor | Shuffle | ShuffleReply)
-        is_own_signed = (
-            isinstance(message, Gossip) and not message.round and message.content.startswith(MAGIC)
-        )
         self.counters.frames_out += len(effect.to)
         is_greeting = isinstance(message, Join | Neighbor)
         for peer in effect.to:
-            if self.streams.send(peer, item, is_greeting=is_greeting, is_own_signed=is_own_signed):
+            if self.streams.send(peer, item, is_greeting=is_greeting):
                 if may_need_peer and self._core.needs(peer):
                     self._peers.leases.hold(peer, self)
             elif is_greeting or self.streams.circles.is_passive(effect.topic_id):

@@ -228,7 +228,7 @@ class Topic:
         return self.roles.get(neighbor, "unknown") if self.keys else "member"
 
     def is_member(self, peer: EndpointId) -> bool:
-        """Return whether a peer has proved that it can read. A released sidecar does so only by writing."""
+        """Return whether a peer has proved that it can read. One that is not connected does so by writing."""
         role = self.role_of(peer)
         return role == "member" or (role == "unknown" and peer in self.access.writers)
 

@@ -55,7 +55,7 @@ class Traces:
         state_bytes: int | None = None,
         joined_at_ms: int | None = None,
     ) -> None:
-        """Add or renew a trace. A public twin, which released sidecars could join, leaves none."""
+        """Add or renew a trace. A public twin leaves none."""
         old = self.of(topic_id) or Trace(topic_id.hex(), is_private)
         if not (is_private or history or state_bytes) or old.is_private > is_private:
             return

@@ -25,8 +25,8 @@ from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, FLAG_LOGGED, Envelope
 from kukuri_sidecar.wire.gossip_messages import MIN_MAX_MESSAGE_BYTES
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Released sidecars forward 50 messages a second of an author. If one brings this many between two reports,
-# it is about to drop the rest, so we ask the author to become our neighbour.
+# A neighbour without our delivery messages cannot tell us if it drops the end of a burst. So if one brings
+# this many of an author between two reports, we ask the author to become our neighbour.
 BURST_MESSAGES = 25
 SESSIONS_PER_TICK = 128  # More waiting sessions take turns, so that a tick stays short.
 HELLO_COST_BYTES = 128 << 10  # A hello makes us scan all sessions, so it counts like a large answer.

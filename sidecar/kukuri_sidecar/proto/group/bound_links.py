@@ -1,7 +1,7 @@
 """Links that admit only one device, as their maker signs its request and discards the seed.
 
 The date of expiry, over 8,000 years away, names that device. So every member can tell which links a removal
-must withdraw, and older versions see an ordinary link.
+must withdraw.
 """
 
 from __future__ import annotations

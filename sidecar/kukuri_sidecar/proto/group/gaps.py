@@ -1,6 +1,6 @@
 """Notices that records of one peer's log have not arrived, and decides when to ask for them again.
 
-Versions up to 0.9.0 can change streams in the middle of a log, so that its end overtakes the rest.
+If a sender changes streams in the middle of a log, its end can overtake the rest.
 
 - A record that we refuse is not missing, and neither is one that builds on it.
 - We ask again only if we have more records than at the last time, so no peer keeps us asking for nothing.
@@ -14,7 +14,7 @@ from contextlib import suppress
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.group.log import Log
-from kukuri_sidecar.wire.group_log import MAX_NAMED, decode_record, record_id
+from kukuri_sidecar.wire.group_log import MAX_NAMED, decode_any_record, record_id
 
 MAX_REFUSED = 1_024  # Ours. After more refusals we cannot tell them from a gap, and see none.
 
@@ -32,7 +32,7 @@ class Gaps:
 
     def note_dropped(self, content: bytes) -> None:
         """Note a record that the log has not taken."""
-        unknown = [one for one in decode_record(content).parents if one not in self._log.by_id]
+        unknown = [one for one in decode_any_record(content).parents if one not in self._log.by_id]
         if unknown and self._refused.isdisjoint(unknown) and self._log.may_grow():
             self._note_orphan(record_id(content))
         elif len(self._refused) <= MAX_REFUSED:
@@ -41,7 +41,9 @@ class Gaps:
     def note_offered(self, content: bytes) -> None:
         """Note a record of a peer that we do not know yet."""
         with suppress(DecodeError):  # The trial judges that.
-            if all(one in self._log.by_id or one in self._offered for one in decode_record(content).parents):
+            if all(
+                one in self._log.by_id or one in self._offered for one in decode_any_record(content).parents
+            ):
                 self._offered.add(record_id(content))
             else:
                 self._note_orphan(record_id(content))

@@ -33,7 +33,7 @@ class Referrals:
             is_provable = all(name in group.log.by_id for name in claim.exits)
             if is_due and is_provable and claim.admission not in self.told and not self._outgoing:
                 self.told.add(claim.admission)
-                # Releases up to 0.3.0 take a new kind of frame for a fault, but ignore an unsigned request.
+                # A piece travels in a Knock whose request is unsigned, and so admits nobody.
                 request, count = Request(bytes(32), device, b"", b""), len(claim.contents)
                 self._outgoing += (
                     Knock(request, Piece(at, count, one)) for at, one in enumerate(claim.contents)

@@ -75,7 +75,7 @@ def awaits_decision(log: Log, request: Request, offered: Iterable[bytes]) -> boo
     if not any(one.removals for one in log.devices_with(request.device)):
         return False
     start = request.nonce[:NONCE_BYTES]
-    # Version 0.3.0 sets no mark, but mostly offers the decision.
+    # Only a request by the person's key has the mark, but the device mostly offers the decision.
     is_recall = _is_marked(request) or any(record_id(one)[:NONCE_BYTES] == start for one in offered)
     return is_recall and not any(name.startswith(start) for name in log.by_id)
 

@@ -95,6 +95,8 @@ def _trial(group: Group, peer: bytes, contents: Sequence[bytes]) -> Roster:
         trial.add(encode_record(entry.record), is_trusted=True)
     for content in contents:
         trial.add(content, carrier=peer)
+    # The signature of one whom we know counts, whoever has brought it.
+    group.log.unknown_signers |= {one: None for one in trial.unknown_signers if one in group.log.grants}
     return Roster(trial)
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import accumulate
 
 from kukuri_sidecar.proto.history.askers import PROOF_NUMBERS
 from kukuri_sidecar.proto.history.limits import ANSWER_BYTES, MAX_MESSAGES
-from kukuri_sidecar.proto.history.store import END, Row, Shown, Store
+from kukuri_sidecar.proto.history.store import END, Shown, Store
 from kukuri_sidecar.wire.history import (
     MAX_PAGE_MESSAGES,
     TIME_BYTES,
@@ -30,8 +30,6 @@ from kukuri_sidecar.wire.reconcile import (
     fingerprint,
 )
 
-# Pages for a released sidecar have this size, as its queue holds ten seconds of them.
-RELEASED_PAGE_BYTES = 3_500
 PAGE_BYTES = 28_000
 ANSWER_ROWS = 1_024  # This ends an answer whose entries are all too large for the asker.
 
@@ -60,10 +58,10 @@ def outline(store: Store, survey: Survey, vouched: Shown | None = None) -> Outli
 class Answer:
     """The pages for a ``Get`` and its repetitions, each of which goes on where the last has ended."""
 
-    def __init__(self, store: Store, get: Get, allows: Callable[[Row], bool] | None = None) -> None:
+    def __init__(self, store: Store, get: Get) -> None:
         self.get = get
         self.open = 1  # The Gets that still lack their last page.
-        self._store, self._allows = store, allows
+        self._store = store
         self._rest = END
         self._sent_bytes = self._read_rows = 0
         self._page_rows = MAX_ENTRIES  # About so many fit into a page; more would be read twice.
@@ -99,7 +97,7 @@ class Answer:
                         self._rest, self._page_rows = row.position + b"\0", len(page) or MAX_ENTRIES
                         return page
                     self._rest, self._read_rows = row.position, self._read_rows + 1
-                    if 0 < size <= get.max_envelope_bytes and (self._allows is None or self._allows(row)):
+                    if 0 < size <= get.max_envelope_bytes:
                         store.shared(row)
                         page.append(row.content)
                         page_bytes += size

@@ -2,14 +2,13 @@
 
 An offer tells a neighbour that we store past messages. We send one to each new neighbour, and again when we
 have something that gossip did not carry. We fetch from one neighbour at a time, so that each message is
-transferred once: by a ``Pull``, or by a ``Fetch`` if the neighbour is a released sidecar or has more than
-our limits take.
+transferred once: by a ``Pull``, or by a ``Fetch`` if the neighbour has more than our limits take.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import compress
 from math import inf
 from typing import ClassVar, NamedTuple, Protocol, TypeAlias
@@ -23,12 +22,10 @@ from kukuri_sidecar.proto.history.askers import Asker
 from kukuri_sidecar.proto.history.fetch import Fetch
 from kukuri_sidecar.proto.history.handover import Handover, may_have_own
 from kukuri_sidecar.proto.history.pull import MAX_OPEN_SURVEYS, AllPass, Pull, one_by_one
-from kukuri_sidecar.proto.history.repeats import Repeats
 from kukuri_sidecar.proto.history.store import OUR_RETRACTION, Fetched, Row, Shown, Store
 from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.access import TopicAccess
-from kukuri_sidecar.wire.envelope import parse_envelope
-from kukuri_sidecar.wire.history import TIME_BYTES, HistoryPage, HistoryRequest, SeqRange, position_of
+from kukuri_sidecar.wire.history import TIME_BYTES, HistoryPage, HistoryRequest, position_of
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import (
     POSITION_BYTES,
@@ -42,7 +39,7 @@ from kukuri_sidecar.wire.reconcile import (
 
 # We send a neighbour at most one offer, start one fetch and answer one request per interval of this length.
 REPEAT_S = 1.0
-# At this interval we offer what has arrived meanwhile, or ask a released sidecar, in case gossip lost some.
+# At this interval we offer what has arrived meanwhile, in case gossip lost some.
 REFRESH_S = 300.0
 OFFER_WAIT_S = 3.0  # A neighbour that has made no offer by then is taken to keep no history.
 PATIENCE_S = 1.5  # If a neighbour brings nothing new for this long, we also ask the next one.
@@ -82,9 +79,6 @@ class Lines(Protocol):
     def may_work(self, peer: EndpointId, done: int) -> bool:
         """Count ``done`` rows that were read on the peer's behalf; return whether we may read more."""
 
-    def is_outdated(self, peer: EndpointId) -> bool:
-        """Return whether the peer has shown itself to be of version 0.2.0 or older."""
-
     def take_turn(self, peer: EndpointId) -> bool:
         """Queue up for fetching from the peer, and return whether it is this topic's turn."""
 
@@ -111,7 +105,6 @@ class _Partner(Struct):
     offered_at: float = -inf
     offered_last: int = 0  # Our highest arrival number at that time.
     has_history: bool = False
-    reconciles: bool = False
     fetch_at: float = inf
     is_retry: bool = False  # Whether a silence is the only reason for ``fetch_at``.
     rest_until: float = -inf
@@ -133,7 +126,6 @@ class _Partner(Struct):
     page_ends: tuple[int, ...] = ()  # The hashes of the entries with which its latest pages ended.
     is_refetching: bool = False
     handover: Handover | None = None
-    repeats: Repeats | None = None
 
     @property
     def is_fetching(self) -> bool:
@@ -171,9 +163,6 @@ class HistoryExchange(Struct):
     own_flags: int = OUR_RETRACTION  # These mark an entry as ours, under whichever key it was written.
     is_leaving: bool = False  # True during a handover.
     spared: range = range(0)  # The arrival numbers that this handover leaves out.
-    # A neighbour without outlines shows a message only by sending it, so we do not claim those in question.
-    claimed: Callable[[tuple[SeqRange, ...]], tuple[SeqRange, ...]] | None = None
-    on_shown: Callable[[EndpointId, list[bytes]], None] | None = None
     vouched: Shown | None = None  # Needed if the store also shows entries that it may lose.
 
     def wait_s(self, peer: EndpointId, least_s: float) -> float:
@@ -198,10 +187,10 @@ class HistoryExchange(Struct):
             if partner.has_history and peer != but:
                 partner.offer_at = min(partner.offer_at, max(now, partner.offered_at + REPEAT_S))
 
-    def on_offer(self, peer: EndpointId, now: float, *, reconciles: bool) -> None:
+    def on_offer(self, peer: EndpointId, now: float) -> None:
         """Schedule a fetch from ``peer``, which has told us that it stores past messages."""
         if partner := self.partners.get(peer):
-            partner.has_history, partner.reconciles = True, reconciles
+            partner.has_history = True
             partner.book_fetch(now)
             if partner.result and partner.result.complete:
                 partner.result = None
@@ -299,7 +288,7 @@ class HistoryExchange(Struct):
         if now >= self.refresh_at:
             self.refresh_at = now + REFRESH_S if self.partners else inf
             for partner in self.partners.values():
-                if partner.reconciles and partner.offered_last != self.store.last:
+                if partner.has_history and partner.offered_last != self.store.last:
                     partner.offer_at = min(partner.offer_at, now)
         # Visit the neighbours in order of their deadlines, so that none is starved.
         for peer, partner in sorted(self.partners.items(), key=lambda item: item[1].fetch_at):
@@ -314,7 +303,11 @@ class HistoryExchange(Struct):
                 self.lines.end_turn(peer)
             if may_serve:
                 yield from ((peer, one) for one in self._serve(peer, partner, now))
-                if self.is_leaving and partner.reconciles and (survey := self._hand_over(peer, partner, now)):
+                if (
+                    self.is_leaving
+                    and partner.has_history
+                    and (survey := self._hand_over(peer, partner, now))
+                ):
                     yield peer, survey
 
     # --- leaving -------------------------------------------------------------------------------------------
@@ -345,7 +338,7 @@ class HistoryExchange(Struct):
         times = [
             max(began_at, one.came_at, one.handover.progress_at if one.handover else -inf)
             for one in self.partners.values()
-            if one.reconciles or now < one.offers_by
+            if one.has_history or now < one.offers_by
         ]
         return max(times, default=-inf)
 
@@ -389,11 +382,8 @@ class HistoryExchange(Struct):
             partner.fetch_at, partner.has_helped, partner.result = inf, False, None
             partner.started_at = partner.heard_at = now
             partner.is_retry = False
-            partner.overdue_at, partner.pull, partner.fetch = now + self.wait_s(peer, PATIENCE_S), None, None
-            if partner.reconciles:
-                partner.pull = self._new_pull(wall_ms)
-            else:
-                yield self._request(partner, wall_ms)
+            partner.overdue_at, partner.fetch = now + self.wait_s(peer, PATIENCE_S), None
+            partner.pull = self._new_pull(wall_ms)
         elif not partner.is_fetching:
             self.lines.end_turn(peer)
         pull = partner.pull
@@ -449,7 +439,7 @@ class HistoryExchange(Struct):
             max_messages=store.limits.max_messages,
             max_bytes=store.limits.max_bytes,
             max_envelope_bytes=self.largest_bytes,
-            held=self.claimed(store.held()) if self.claimed and not partner.reconciles else store.held(),
+            held=store.held(),
         )
         partner.fetch = Fetch(request, self.access)
         return request
@@ -462,8 +452,6 @@ class HistoryExchange(Struct):
         if isinstance(answer, HistoryPage):
             if fetch and not fetch.is_done and fetch.request.number == answer.number:
                 news = [Fetched(Kind.MESSAGE, position_of(one[0]), *one) for one in fetch.check(answer)]
-                if self.on_shown:
-                    self.on_shown(peer, [one.position for one in news])
                 news = list(compress(news, self.store.wanted(Kind.MESSAGE, [one.position for one in news])))
                 fetch.is_done = answer.is_last
         elif pull and isinstance(answer, Outline):
@@ -486,7 +474,7 @@ class HistoryExchange(Struct):
             partner.fetch_at = now
         elif partner.fetch_at < inf:  # It has made another offer meanwhile.
             partner.fetch_at = max(partner.fetch_at, partner.rest_until)
-        elif not (result.complete and partner.reconciles):
+        elif not result.complete:
             partner.fetch_at = now + REFRESH_S
         self.lines.end_turn(peer)
 
@@ -496,12 +484,11 @@ class HistoryExchange(Struct):
         self, peer: EndpointId, partner: _Partner, question: HistoryRequest | Survey | Get, now: float
     ) -> None:
         if not partner.has_history:  # Its offer came before it was our neighbour.
-            self.on_offer(peer, now, reconciles=not isinstance(question, HistoryRequest))
+            self.on_offer(peer, now)
         if isinstance(question, Get) and not partner.is_refetching:
             partner.wanted_at = now
         if isinstance(question, HistoryRequest):
-            page_bytes = answers.PAGE_BYTES // 2 if partner.reconciles else answers.RELEASED_PAGE_BYTES
-            partner.pages = answers.pages(self.store, question, page_bytes)
+            partner.pages = answers.pages(self.store, question, answers.PAGE_BYTES // 2)
             partner.pages_at = max(now, partner.paged_at + REPEAT_S)
         elif isinstance(question, Survey):
             if len(partner.surveys) > 2 * MAX_OPEN_SURVEYS:  # The oldest are those of an abandoned pull.
@@ -510,11 +497,7 @@ class HistoryExchange(Struct):
         elif partner.answer and partner.answer.get.number == question.number:
             partner.answer.repeat(question)
         else:
-            if self.access.has_persons and self.lines.is_outdated(peer):
-                partner.repeats = partner.repeats or Repeats(self.store, self._is_disputed)
-            partner.answer = answers.Answer(
-                self.store, question, partner.repeats.allows if partner.repeats else None
-            )
+            partner.answer = answers.Answer(self.store, question)
 
     def _serve(self, peer: EndpointId, partner: _Partner, now: float) -> Iterator[HistoryMessage]:
         store, lines = self.store, self.lines
@@ -534,7 +517,3 @@ class HistoryExchange(Struct):
             yield (page := next(partner.pages))
             partner.pages = None if page.is_last else partner.pages
         lines.may_work(peer, store.work - work)
-
-    def _is_disputed(self, content: bytes) -> bool:
-        envelope = parse_envelope(content)
-        return envelope is not None and self.access.is_disputed(envelope)

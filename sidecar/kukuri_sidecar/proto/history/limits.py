@@ -7,7 +7,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 LONGEST_HOURS = 8_760
-# A history that is not kept for ever has at most these limits, which released sidecars accept too.
+# A history that is not kept for ever has at most these limits, which fit a request by numbers.
 MAX_MESSAGES = 10_000
 MAX_BYTES = 64 << 20
 FOREVER_BYTES, MAX_FOREVER_BYTES = 1 << 30, 1 << 40
@@ -26,7 +26,7 @@ STATE_BYTES, MOST_STATE_BYTES, MEMORY_STATE_BYTES = 256 << 20, 1 << 40, 32 << 20
 class HistoryLimits(Struct, frozen=True, omit_defaults=True):
     """Retention limits for one topic's message history.
 
-    If ``forever_bytes`` is set, it is the only limit, and the other three are what released sidecars see.
+    If ``forever_bytes`` is set, it is the only limit, and the other three fill the fields that need a number.
     """
 
     hours: Annotated[int, Meta(ge=1, le=LONGEST_HOURS)]

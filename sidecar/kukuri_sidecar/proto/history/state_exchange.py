@@ -6,7 +6,6 @@ from collections import deque
 from collections.abc import Iterator
 from itertools import compress
 from math import inf
-from typing import Protocol
 
 from msgspec import Struct, field
 
@@ -14,7 +13,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.history.answers import PAGE_BYTES
 from kukuri_sidecar.proto.history.exchange import REFRESH_S, REPEAT_S, HistoryExchange, HistoryMessage, Synced
 from kukuri_sidecar.proto.history.pull import Pull
-from kukuri_sidecar.proto.history.store import Fetched, Row, Store
+from kukuri_sidecar.proto.history.store import Fetched, Row
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import MAX_ENTRIES, Entries
@@ -24,14 +23,6 @@ WRITE = 0  # the one kind of entries
 # A busy writer commits and pushes this often, as a commit or a frame costs as much as several writes.
 BEAT_S = 0.006
 MAX_PUSH_BYTES = 1 << 20  # A neighbour that is further behind gets an offer, and fetches at its own pace.
-SUCCESSORS = 16  # We follow a write's cut values through this many look-ups, and then assume the worst.
-
-
-class WriteStore(Store, Protocol):
-    """A store of writes."""
-
-    def position_of(self, slot: bytes) -> bytes:
-        """Return the position of the write that holds a slot, or nothing."""
 
 
 class _StatePull(Pull):
@@ -77,7 +68,6 @@ class StateExchange(HistoryExchange):
 
     KINDS = _StatePull.KINDS
 
-    store: WriteStore
     largest_bytes: int = MAX_WRITE_BYTES
     outboxes: dict[EndpointId, _Outbox] = field(default_factory=dict)
     retries: dict[EndpointId, None] = field(default_factory=dict)  # Neighbours to fetch from once more.
@@ -95,9 +85,6 @@ class StateExchange(HistoryExchange):
     def push(self, content: bytes, now: float, but: EndpointId | None = None) -> None:
         """Pass on a write that we have just made or were pushed."""
         for peer, partner in self.partners.items():
-            if partner.repeats and partner.repeats.has_withheld:  # This may replace what it refuses.
-                partner.repeats.has_withheld = False
-                partner.offer_at = min(partner.offer_at, now + REPEAT_S)
             if partner.has_history and peer != but:
                 outbox = self.outboxes.setdefault(peer, _Outbox())
                 outbox.contents.append(content)
@@ -121,7 +108,7 @@ class StateExchange(HistoryExchange):
         """Fetch from all neighbours, as we can now take what we had to refuse."""
         for peer, partner in self.partners.items():
             if partner.has_history:
-                self.on_offer(peer, now, reconciles=True)
+                self.on_offer(peer, now)
 
     def on_unsaved(self, now: float) -> None:
         """Fetch again ever later, as the disk has refused writes. An offer is still followed at once."""
@@ -177,27 +164,12 @@ class StateExchange(HistoryExchange):
                 yield peer, outbox.page(self.access)
         if now >= self.retry_at:
             for peer in self.retries:
-                self.on_offer(peer, now, reconciles=True)
+                self.on_offer(peer, now)
             self.retries, self.retry_at, self.retry_s = {}, inf, min(2 * self.retry_s, REFRESH_S)
         yield from super().poll(now, wall_ms, may_fetch=may_fetch, may_serve=may_serve)
 
     def _is_own(self, row: Row) -> bool:
         return read_envelope(row.content)[0].author in self.own_devices
-
-    def _is_disputed(self, content: bytes) -> bool:
-        """A write with a cut value is refused for as long as the write that has replaced it is."""
-        contents, lookups = [content], 0
-        while contents:
-            write = parse_write(contents.pop())
-            cut = [item.slot for item in write.items if item.has_value and not item.body]
-            lookups += len(cut)
-            if self.access.is_disputed(write.envelope):
-                return True
-            if lookups > SUCCESSORS:
-                return bool(self.access.gone())
-            for position in dict.fromkeys(map(self.store.position_of, cut)):
-                contents += (row.content for row in self.store.rows(WRITE, position, position + b"\0", 1))
-        return False
 
     def _new_pull(self, wall_ms: int) -> Pull:
         return _StatePull(self.store, self.access, self.rng, last_stamp(wall_ms), self.largest_bytes)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from math import inf
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import OrderedSet
@@ -20,9 +19,7 @@ class Neighbor:
 
     def __init__(self, most_records: int) -> None:
         self.checks = TokenBucket(CHECKS_PER_S, most_records)
-        self.has_greeted = False  # If so, it knows suspicions.
-        self.is_released = False  # It has sent records without a greeting.
-        self.send_at = -inf  # Nothing is sent earlier.
+        self.has_greeted = False  # Until then it is sent no records, as it may not take part in presence.
         # News go before what we had when it came.
         self.news: OrderedSet[EndpointId] = OrderedSet()
         self.backlog: OrderedSet[EndpointId] = OrderedSet()
@@ -38,26 +35,19 @@ class Neighbor:
         self.news.discard(member)
         self.backlog.discard(member)
 
-    def take(
-        self, records: Mapping[EndpointId, Record], short_s: int, now: float
-    ) -> Iterator[tuple[int, bytes]]:
-        """Yield the (seconds left, record) that may be sent now.
-
-        A neighbour that knows no suspicions notices a crash only by a life's end, so it gets ``short_s``.
-        """
+    def take(self, records: Mapping[EndpointId, Record], now: float) -> Iterator[tuple[int, bytes]]:
+        """Yield the (seconds left, record) that may be sent now."""
         for member in (*self.news, *self.backlog):
             record = records.get(member)
             is_waiting = member in self.news or member in self.backlog
-            if record and is_waiting and (left_s := self._left_s(record, short_s, now)) is not None:
+            if record and is_waiting and (left_s := self._left_s(record, now)) is not None:
                 if not self._room.take(now, len(record.content) + 4):
                     return
                 yield left_s, record.content
             self.has(member)
 
-    def _left_s(self, record: Record, short_s: int, now: float) -> int | None:
+    def _left_s(self, record: Record, now: float) -> int | None:
         if record.suspected_at is not None:
-            return SUSPECTED if self.has_greeted and record.is_lasting else None
+            return SUSPECTED if record.is_lasting else None
         left_s = round(record.expires_at - now)
-        if record.is_lasting and not self.has_greeted:
-            left_s = min(left_s, short_s)
         return left_s if left_s > 0 else None

@@ -16,7 +16,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 
 MAX_STATE_BYTES = 256  # With this, a private topic's record fits into the smallest frame.
-# Released sidecars sign lives of up to 1,026 s, so this one marks an author that answers suspicions.
+# A record with a shorter life, as 0.10.0 signs when it is told to hurry, is not suspected but runs out.
 LASTING_S = 1_200
 _LAST_VERSION = (1 << 48) - 1
 _AUTHOR, _VERSION = slice(5, 37), slice(37, 43)  # in an envelope

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from math import ceil, inf
+from math import inf
 
 from msgspec import Struct
 
@@ -29,12 +29,7 @@ PARTED_S = 8.0  # A former neighbour has found others by then, or nobody would n
 GONE_S = 120  # We remember for this long who is gone, until nobody passes its record on any more.
 CHANGE_S = 0.25  # Our changes of state leave at least this far apart.
 FLUSH_S = 0.02
-GREETING_S = 5.0  # A new neighbour's records wait this long for its greeting.
-
-# Released sidecars know no suspicions, so near them records live for three short intervals and ``SLACK_S``.
-SHORT_RENEW_S, SLACK_S = 8.5, 2.0
-RECORDS_PER_S = 6.0  # Short renewals and roll calls of all members together stay below this rate.
-HURRY_S = 30
+RECORDS_PER_S = 6.0  # The roll calls of all members together stay below this rate.
 
 TICK_S = 10.0  # We look at the clocks this often, and twice as long a gap means that we have slept.
 WAKING_S = 2.0  # What arrives this soon after a sleep may have waited in the socket.
@@ -74,7 +69,7 @@ class Roll:
         self._missed: dict[EndpointId | None, float] = {}
         self._state: bytes | None = None
         self._renew_at = self._flush_at = self._tick_at = self._call_at = inf
-        self._signed_at = self._answers_until = self._hurry_until = self._woke_at = -inf
+        self._signed_at = self._answers_until = self._woke_at = -inf
         self._clocks = (0.0, 0)  # monotonic and wall time when we last ran
 
     def __len__(self) -> int:
@@ -96,8 +91,7 @@ class Roll:
         if self._state is None:
             return []
         self._state, self._renew_at = None, inf
-        life_s = max(GONE_S, self._short_life_s())
-        farewell = Present(((life_s, self._signer.sign(None, life_s, now).content),))
+        farewell = Present(((GONE_S, self._signer.sign(None, GONE_S, now).content),))
         return [(peer, farewell) for peer in self._neighbors]
 
     def expel(self, may_stay: Callable[[EndpointId], bool]) -> list[Change]:
@@ -110,11 +104,9 @@ class Roll:
         return gone
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
-        """Greet a new neighbour, or one on a new connection, and send it all records."""
+        """Greet a new neighbour, or one on a new connection, and send it all records once it has greeted."""
         self._notice_sleep(now)
         neighbor = self._neighbors.setdefault(peer, Neighbor(MAX_MEMBERS))
-        if not (neighbor.has_greeted or neighbor.is_released):
-            neighbor.send_at = now + patience_s(GREETING_S, self._rtt_s(peer), EXCHANGE_ROUND_TRIPS)
         self._greetings[peer] = True
         self._send_all(neighbor, now)
         self._tick_at = min(self._tick_at, _next_tick(now))
@@ -126,7 +118,7 @@ class Roll:
         neighbor, record = self._neighbors.pop(peer, None), self._records.get(peer)
         if neighbor is None:
             return
-        is_alone = not any(one.has_greeted or one.is_released for one in self._neighbors.values())
+        is_alone = not any(one.has_greeted for one in self._neighbors.values())
         if reason in ("evicted", "evicted_us"):
             # Who evicts us has other neighbours, which watch it.
             if record and (reason == "evicted" or is_alone):
@@ -151,13 +143,6 @@ class Roll:
         for left_s, content in message.records:
             if change := self._take(neighbor, left_s, content, now):
                 yield change
-        # Records can also come before the greeting if the peer was our neighbour a moment ago.
-        record = self._records.get(peer)
-        is_current = record is not None and record.is_lasting and record.is_here
-        if not (neighbor.has_greeted or neighbor.is_released or is_current):
-            neighbor.is_released, neighbor.send_at = True, now
-            self._flush_soon(now)
-            self._hurry(HURRY_S, now)
 
     def deadline(self) -> float:
         """Return when ``on_deadline`` must run."""
@@ -170,8 +155,6 @@ class Roll:
         self._notice_sleep(now)
         if now >= self._tick_at:
             self._tick_at = _next_tick(now) if self._neighbors or self._records else inf
-            if any(neighbor.is_released for neighbor in self._neighbors.values()):
-                self._hurry(HURRY_S, now)
         if now >= self._renew_at:
             self._sign(now)
         gone = self._expire(now)
@@ -216,13 +199,10 @@ class Roll:
         return None if is_same or member == self._own else Change(member, record.state)
 
     def _sign(self, now: float) -> None:
-        is_hurried = now < self._hurry_until
-        life_s = self._short_life_s() if is_hurried else LASTING_S
-        self._keep(self._own, self._signer.sign(self._state, life_s, now), now)
+        self._keep(self._own, self._signer.sign(self._state, LASTING_S, now), now)
         self._timers.cancel(self._own)
-        interval_s = self._short_interval_s() if is_hurried else RENEW_S
         # Members that have joined together must not stay in step.
-        self._signed_at, self._renew_at = now, now + interval_s * (1 - self._rng.random() / 8)
+        self._signed_at, self._renew_at = now, now + RENEW_S * (1 - self._rng.random() / 8)
 
     def _renew(self, now: float, gap_s: float) -> None:
         if self._state is not None:
@@ -269,8 +249,6 @@ class Roll:
             self._answers_until = max(self._answers_until, now) + 1 / ANSWERS_PER_S
             self._set_timer(member, record, now + SUSPECT_S)
             self._spread(member, now)
-        else:  # Its member does not answer, but renews soon.
-            self._set_timer(member, record, min(record.due_at, now + self._short_interval_s() + SLACK_S))
 
     def _suspect_all(self, now: float) -> None:
         for member, record in self._records.items():
@@ -316,32 +294,20 @@ class Roll:
 
     def _greeted(self, peer: EndpointId, neighbor: Neighbor, greeting: Greeting, now: float) -> None:
         if greeting.asks or not neighbor.has_greeted:
-            neighbor.has_greeted, neighbor.is_released, neighbor.send_at = True, False, now
+            neighbor.has_greeted = True
             self._greetings.setdefault(peer, False)
             self._send_all(neighbor, now)
-        self._hurry(min(greeting.hurry_s, HURRY_S), now)
-
-    def _hurry(self, seconds: int, now: float) -> None:
-        """Have all members sign short lives for ``seconds``, because a released sidecar is in the topic."""
-        if seconds <= max(0.0, self._hurry_until - now) + TICK_S / 2:
-            return
-        if now >= self._hurry_until:
-            self._renew(now, ANSWER_S)
-        self._hurry_until = now + seconds
-        for peer, neighbor in self._neighbors.items():
-            if neighbor.has_greeted:
-                self._greetings.setdefault(peer, False)
-        self._flush_soon(now)
 
     def _send_all(self, neighbor: Neighbor, now: float) -> None:
         for member, record in self._records.items():
-            if not record.has_timed_out:
+            if neighbor.has_greeted and not record.has_timed_out:
                 neighbor.backlog.add(member)
         self._flush_soon(now)
 
     def _spread(self, member: EndpointId, now: float) -> None:
         for neighbor in self._neighbors.values():
-            neighbor.news.add(member)
+            if neighbor.has_greeted:
+                neighbor.news.add(member)
         self._flush_soon(now)
 
     def _flush_soon(self, now: float) -> None:
@@ -349,23 +315,16 @@ class Roll:
 
     def _flush(self, now: float, is_ready: Callable[[EndpointId], bool]) -> Outgoing:
         out: Outgoing = []
-        self._flush_at, short_s = inf, self._short_life_s()
+        self._flush_at = inf
         for peer, neighbor in self._neighbors.items():
             if (peer in self._greetings or neighbor.is_waiting) and is_ready(peer):
                 if peer in self._greetings:
-                    hurry_s = int(max(0.0, self._hurry_until - now))
-                    out.append((peer, Greeting(self._greetings.pop(peer), hurry_s)))
-                if now >= neighbor.send_at and (due := tuple(neighbor.take(self._records, short_s, now))):
+                    out.append((peer, Greeting(self._greetings.pop(peer))))
+                if due := tuple(neighbor.take(self._records, now)):
                     out.append((peer, Present(due)))
             if peer in self._greetings or neighbor.is_waiting:
                 self._flush_at = now + 10 * FLUSH_S
         return out
-
-    def _short_interval_s(self) -> float:
-        return max(SHORT_RENEW_S, len(self._records) / RECORDS_PER_S)
-
-    def _short_life_s(self) -> int:
-        return ceil(3 * self._short_interval_s() + SLACK_S)
 
 
 def _next_tick(now: float) -> float:

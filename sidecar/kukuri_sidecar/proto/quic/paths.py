@@ -16,8 +16,8 @@ Datagram = tuple[bytes, Address]
 
 VIRTUAL: Address = ("virtual", 0)
 MAX_TRIALS = 8  # Limit on the alternative addresses that are pinged at once.
-# Ours: most addresses never answer, so most pings only knock, with 40 bytes. Up to 0.4.0 a knock gets no
-# answer, so some rounds are padded anyway.
+# Ours: most addresses never answer, so most pings only knock, with 40 bytes. A peer may not answer
+# a knock, so some rounds are padded anyway.
 PADDED_EVERY, PADDED_PAUSE_S = 9, 0.25
 
 

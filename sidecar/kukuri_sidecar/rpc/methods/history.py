@@ -276,7 +276,7 @@ def _page(history: TopicHistory, params: TopicHistoryParams) -> Steps[TopicHisto
     wanted, limits = replace(params.wanted(), with_hidden=params.with_hidden), (params.limit, PAGE_BYTES)
     if wanted.with_hidden and (wanted.search or wanted.folded):
         raise invalid("with_hidden", "only plain pages have hidden messages: leave out search and folded")
-    # Released hosts expect a plain page to succeed while its file is repaired.
+    # A plain page succeeds even while its file is repaired.
     query = Query(history, wanted, allows_holes=wanted == Filter() and places in ([], ["before"]))
     if params.around is not None:
         steps = query.around(read_id(params.around, "around"), *limits)

@@ -103,9 +103,9 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
     topic = node.topics.require(topic_id)
     await anyio.to_thread.run_sync(import_module, "kukuri_sidecar.node.diagnostics.topic_diagnosis")
     from kukuri_sidecar.node.diagnostics.topic_advice import finding
-    from kukuri_sidecar.node.diagnostics.topic_data import version_of
     from kukuri_sidecar.node.diagnostics.topic_diagnosis import TopicDiagnosis
     from kukuri_sidecar.node.diagnostics.topic_meeting import searches_of
+    from kukuri_sidecar.node.topics.comparison import Comparison
 
     async with diagnostic_slots:
         membership = node.groups.open.get(topic_id)
@@ -129,7 +129,9 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
             for one in diagnosis.findings()
         ],
         neighbors=[
-            DiagnosedNeighbor(peer.hex(), topic.role_of(peer), connection.path, version_of(node, topic, peer))
+            DiagnosedNeighbor(
+                peer.hex(), topic.role_of(peer), connection.path, topic.part(Comparison).version_of(peer)
+            )
             for peer in topic.join.neighbors
             if (connection := node.peers.connection(peer))
         ],

@@ -25,7 +25,6 @@ const WORDS: Record<string, string | ((values: Note["values"]) => string)> = {
   removal_unheard: UNHEARD,
   only_removed_online: UNHEARD,
   withdrawal_unheard: "Stay online: the others honour the invitation until they hear of this.",
-  older_versions_show_hidden: "Members who have not updated this app may still see the messages.",
   not_hidden: "The person is removed, but the messages could not be hidden.",
   not_enforced:
     "Somebody with a modified app can still write. If that happens, use Remove and hide.",
@@ -33,11 +32,9 @@ const WORDS: Record<string, string | ((values: Note["values"]) => string)> = {
   // A public link
   addresses_visible: "Whoever has it can find the members' IP addresses, for ever.",
   joining_can_be_disturbed: "With a modified app, they can also disturb others who join.",
-  needs_updated_keeper: ({ keepers }) =>
-    Array.isArray(keepers) && keepers.length > 0
-      ? "Keep the group's always-on computer (its keeper) up to date, so that joining is reliable."
-      : "To make joining reliable, first add a keeper: an always-on computer that stores the group " +
-        "without being able to read it.",
+  needs_updated_keeper:
+    "To make joining reliable, first add a keeper: an always-on computer that stores the group " +
+    "without being able to read it.",
 };
 
 /** The sidecar's English, as a sentence with short ids. */

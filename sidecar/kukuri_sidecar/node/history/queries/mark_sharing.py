@@ -20,7 +20,6 @@ WRITE_MARKS = 24  # So many fit into one write.
 # Every member gets each write. So they are this far apart while another device of the person may be online,
 # while none is, and while the person has no other.
 REST_S, AWAY_REST_S, ONLY_DEVICE_REST_S = 1.0, 60.0, 600.0
-WHOLE_S = 300.0  # 0.5.0 reads only whole marks, which are written this often if there is another device.
 FEW_SESSIONS, MANY_CHANGES = 16, 48  # A mark with so few, or with more than so many, is written whole.
 MANY_NEIGHBORS = 4  # With so many, a device may well be online without being one of them.
 POLL_S, RETRY_S = 0.005, 30.0
@@ -37,10 +36,10 @@ class MarkSharing:
         self._state = history.states.get(history.topic.topic_id) if self._access.has_persons else None
         self._load = load
         self._sending = Background(history)
-        # The note ``UNSENT`` stays until a mark is written whole. Of these, not even the changes are written.
+        # The notes ``UNSENT`` carry these across a restart.
         self._moved = set(self._notes.below(UNSENT, MAX_READ_MARKS))
         self._sent_at = -inf
-        self._whole_at = -inf if self._moved else anyio.current_time()
+        self._began_at = -inf if self._moved else anyio.current_time()
         self._flushes = 0
         if self._state:
             self._state.on_hidden, history.on_neighbor = changed, self._sending.wake
@@ -77,7 +76,7 @@ class MarkSharing:
             self._sending.start(self._send(self._state))
 
     async def flush(self) -> None:
-        """Write whole marks now. Without a neighbour, that is left for later."""
+        """Write the changed marks now. Without a neighbour, that is left for later."""
         self._flushes += 1
         self.resume()
         state, sending, topic = self._state, self._sending, self._history.topic
@@ -90,54 +89,49 @@ class MarkSharing:
             self.resume()  # A write that has failed is tried again.
 
     def _send(self, state: HiddenState) -> Steps[None]:
-        while self._notes.below(UNSENT, 1):
-            is_whole = yield from self._wait(state)
-            now = anyio.current_time()
-            marks = self._notes.below(UNSENT, MAX_READ_MARKS) if is_whole else sorted(self._moved)
+        while self._moved:
+            yield from self._wait(state)
+            now, marks = anyio.current_time(), sorted(self._moved)
             try:
                 for at in range(0, len(marks), WRITE_MARKS):
                     if at:
                         yield REST_S
-                    yield from self._write(state, marks[at : at + WRITE_MARKS], is_whole=is_whole)
+                    yield from self._write(state, marks[at : at + WRITE_MARKS])
             except SidecarError:
                 if self._flushes:
                     return
                 yield RETRY_S
             else:
-                self._sent_at, self._whole_at = now, now if is_whole else self._whole_at
+                self._sent_at = now
 
-    def _wait(self, state: HiddenState) -> Steps[bool]:
-        """Wait until a write is due and possible, and return whether it is one of whole marks."""
-        while True:
-            now, (changes_at, whole_at) = anyio.current_time(), self._due_at(state)
-            # After a restore, a neighbour may have a later value of our own key, which we must not overwrite.
-            if now >= min(changes_at, whole_at) and state.is_caught_up and self._history.is_whole:
-                return now >= whole_at
-            yield REST_S if self._moved and self._history.topic.join.neighbors else RETRY_S
+    def _wait(self, state: HiddenState) -> Steps[None]:
+        """Wait until a write is due and possible."""
+        # After a restore, a neighbour may have a later value of our own key, which we must not overwrite.
+        while anyio.current_time() < self._due_at(state) or not (
+            state.is_caught_up and self._history.is_whole
+        ):
+            yield REST_S if self._history.topic.join.neighbors else RETRY_S
 
-    def _due_at(self, state: HiddenState) -> tuple[float, float]:
-        """Return when to write the changes, and when the whole marks."""
+    def _due_at(self, state: HiddenState) -> float:
         topic, access = self._history.topic, self._access
         if self._flushes:
-            return -inf, -inf
+            return -inf
         devices = map(EndpointId, access.devices_of(state.owner))
         others = {one for one in devices if not (one in self._history.own_devices or access.has_gone(one))}
         if not others:
-            return max(self._sent_at, self._whole_at) + ONLY_DEVICE_REST_S if self._moved else inf, inf
+            return max(self._sent_at, self._began_at) + ONLY_DEVICE_REST_S
         neighbors = topic.join.neighbors
         may_be_online = len(neighbors) >= MANY_NEIGHBORS or not others.isdisjoint(neighbors)
-        changes_at = self._sent_at + (REST_S if may_be_online else AWAY_REST_S)
-        return changes_at if self._moved else inf, max(changes_at, self._whole_at + WHOLE_S)
+        return self._sent_at + (REST_S if may_be_online else AWAY_REST_S)
 
-    def _write(self, state: HiddenState, names: list[bytes], *, is_whole: bool) -> Steps[None]:
+    def _write(self, state: HiddenState, names: list[bytes]) -> Steps[None]:
         device = self._history.topic.context.secret.endpoint_id
-        marks, values, whole = {name: self._load(name) for name in names}, dict[bytes, bytes](), set()
+        marks, values = {name: self._load(name) for name in names}, dict[bytes, bytes]()
         for name, mark in marks.items():
             key = _key(state.owner, device, name)
-            if not is_whole and (changes := self._changes(state, key, mark)):
+            if changes := self._changes(state, key, mark):
                 values[key + CHANGES_SUFFIX] = changes
                 continue
-            whole.add(name)
             values[key], dates = encode_whole(mark)
             if dates:
                 values[key + DATES_SUFFIX] = dates
@@ -147,7 +141,7 @@ class MarkSharing:
         call.result()
         sent = {name for name in names if self._load(name) == marks[name]}
         self._moved -= sent
-        self._notes.unsaved |= dict.fromkeys([UNSENT + name for name in sent & whole])
+        self._notes.unsaved |= dict.fromkeys([UNSENT + name for name in sent])
         self._history.save()
 
     def _changes(self, state: HiddenState, key: bytes, mark: ReadMark) -> bytes | None:
