@@ -7,7 +7,6 @@ from functools import partial
 import anyio
 import pytest
 
-from compat import write_group
 from e2e import kept_files
 from e2e.groups import (
     bring,
@@ -166,8 +165,8 @@ async def test_ten_come_at_once_by_one_invitation_and_talk_through_a_removal():
 
 
 async def test_a_group_of_format_version_1_opens_whole(tmp_path):
-    shutil.copytree(ROOT / "tests/compat/group-1", tmp_path, dirs_exist_ok=True)
-    async with node(data_dir=str(tmp_path), secret_key_hex=write_group.SECRET_KEY_HEX) as ada, node() as ben:
+    shutil.copytree(ROOT / "tests/compat/stored/group-1", tmp_path, dirs_exist_ok=True)
+    async with node(data_dir=str(tmp_path), secret_key_hex=bytes(range(32)).hex()) as ada, node() as ben:
         topic = (await ada.call("topic.list"))["topics"][0]["topic_id"]
         await bring(ada, topic, ben)
         assert await roles(ben, topic) == {ada.endpoint_id: "owner", ben.endpoint_id: "member"}

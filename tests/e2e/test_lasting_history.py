@@ -169,7 +169,7 @@ async def test_limits_for_ever_and_their_refusals():
 
 
 async def test_a_file_of_version_2_opens_whole_and_says_that_it_is_for_ever(tmp_path):
-    shutil.copytree(ROOT / "tests" / "compat" / "history-2", tmp_path, dirs_exist_ok=True)
+    shutil.copytree(ROOT / "tests/compat/stored/history-2", tmp_path, dirs_exist_ok=True)
     async with node(data_dir=str(tmp_path)) as host:
         joined = await host.call("topic.join", **PUBLIC)
         assert joined["history"]["forever"]

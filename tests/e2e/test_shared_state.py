@@ -4,7 +4,6 @@ import shutil
 
 import pytest
 
-from compat import write_state
 from e2e.hosts import health_of, refused, topic_info, until
 from e2e.test_private_topics import holds, invite, join
 from e2e.test_restart import killed
@@ -109,9 +108,9 @@ async def test_the_limit_and_the_entries_outlast_joins_and_a_new_key(tmp_path, h
 
 @pytest.mark.virtual
 async def test_a_file_of_version_1_opens_whole_and_its_writes_still_verify(tmp_path):
-    shutil.copytree(ROOT / "tests/compat/state-1", tmp_path, dirs_exist_ok=True)
+    shutil.copytree(ROOT / "tests/compat/stored/state-1", tmp_path, dirs_exist_ok=True)
     async with node(data_dir=str(tmp_path)) as ada, node() as ben:
-        topic = await join(ada, **write_state.TOPIC)
+        topic = await join(ada, key_hex=bytes(range(32)).hex(), state={})
         await join(ben, invitation=await invite(ada, topic))
         await has(ben, topic, "a", "b")
         entries = (await ben.call("state.list", topic_id=topic))["entries"]

@@ -82,7 +82,7 @@ def local_seeds() -> dict[str, list[bytes]]:
         text.replace(invitation.PREFIX, invitation.ACCOUNT_PREFIX),
         encode_secret(bytes(range(32))),
     )
-    groups = json.loads((Path(__file__).parents[1] / "compat/group-1/groups.json").read_text())
+    groups = json.loads((Path(__file__).parents[1] / "compat/stored/group-1/groups.json").read_text())
     group = groups["topics"][0] | {"lineup": msgspec.to_builtins(quiet_time(_GROUP, None)[0])}
     group["enrolling"] = 3
     group["group"]["bound_hex"] = "ab" * 96

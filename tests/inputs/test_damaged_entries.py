@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from compat.write_profile import BOOTSTRAP_ADDRESS
+from compat.stored.first_profile import BOOTSTRAP_ADDRESS
 from kukuri_sidecar.errors import IdentityCorrupt, StorageError
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.dht.memory import DhtMemory
@@ -23,7 +23,7 @@ from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.pkarr import sign_packet
 
-RELEASED = Path(__file__).parents[1] / "compat" / "profile-1"
+RELEASED = Path(__file__).parents[1] / "compat/stored/profile-1"
 TOPICS = (RELEASED / "topics.json").read_bytes()
 READERS = {
     "topics": Memory.topics,

@@ -12,7 +12,7 @@ from pathlib import Path
 import anyio
 import pytest
 
-from compat.add_history import SAID, TOPIC, add_history
+from compat.stored.first_profile import SAID, TOPIC, add_history
 from e2e.hosts import black_hole, refused, until
 from e2e.test_topic_history import kept
 from kukuri_sidecar.net.clock import wall_ms
@@ -27,7 +27,7 @@ from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, Sidecar, command, sidecar
 pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
 
 Copy = Callable[[Path, Path], None]
-COMPAT = ROOT / "tests" / "compat"
+COMPAT = ROOT / "tests/compat/stored"
 KEY = SecretKey(
     bytes.fromhex(json.loads((COMPAT / "profile-1/identity.json").read_bytes())["secret_key_hex"])
 )

@@ -19,7 +19,7 @@ from peers.sidecar import ROOT
 def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "key").write_text(f'"{KEY.hex().upper()}"\n', encoding="utf-8-sig")
-    copy = shutil.copytree(ROOT / "tests/compat/sealed-1", tmp_path / "me")
+    copy = shutil.copytree(ROOT / "tests/compat/stored/sealed-1", tmp_path / "me")
     (copy / "identity.json").chmod(0o600)
     return copy
 

@@ -83,7 +83,7 @@ def _cheap_passwords(monkeypatch):
 
 @pytest.fixture
 def plain(tmp_path):
-    saved = json.loads((ROOT / "tests/compat/profile-1-rooms" / LIST).read_bytes())["topics"][0]
+    saved = json.loads((ROOT / "tests/compat/stored/profile-1-rooms" / LIST).read_bytes())["topics"][0]
     rooms = [
         saved
         | {"topic_id": TopicKeys(one).topic_id.hex(), "private": saved["private"] | {"secret_hex": one.hex()}}

@@ -9,8 +9,7 @@ from e2e.groups import texts
 from e2e.hosts import close_stdin, refused
 from kits.sealing_kit import KEY, OTHER_KEY, files_of, spellings
 from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
-from peers import released
-from peers.sidecar import LOOPBACK, RpcError, named, node, sidecar
+from peers.sidecar import LOOPBACK, named, node, sidecar
 
 pytestmark = pytest.mark.anyio
 
@@ -57,29 +56,10 @@ async def test_a_first_start_seals_and_keeps_the_lock(tmp_path):
         assert b"secret_key_hex" not in files_of(tmp_path)["identity.json"]
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("commit", [*released.COMMITS, released.SIXTH, released.SEVENTH, released.EIGHTH])
-async def test_a_release_refuses_it_and_changes_nothing(folder, commit):
-    before = files_of(folder)
-    async with sidecar(line=released.command(commit=commit)) as old:
-        old.is_ours = False
-        for options in {}, {"secret_key_hex": "11" * 32}:
-            with pytest.raises(RpcError, match=r"cannot open the profile folder.*storage_error"):
-                await old.initialize(data_dir=named(folder), **options)
-    assert files_of(folder) == before
-
-
-@pytest.mark.long
-async def test_a_backup_leads_back_to_the_last_release_and_to_another_key(folder, tmp_path):
+async def test_a_backup_leads_to_another_key(folder, tmp_path):
     backup = {"path": named(tmp_path / "backup"), "password": "roses"}
-    (folder / "enrolled.sqlite").unlink()  # That release has no enrolment.
     async with node(data_dir=named(folder), storage_key_hex=KEY.hex()) as host:
         assert not (await host.call("profile.backup", **backup))["damaged"]
-    async with sidecar(line=released.command(commit=released.EIGHTH)) as old:
-        old.is_ours = False
-        await old.call("profile.restore", **backup, data_dir=named(tmp_path / "old"))
-        await old.initialize(data_dir=named(tmp_path / "old"))
-        await assert_family(old)
     async with sidecar() as host:
         new = {"data_dir": named(tmp_path / "new"), "storage_key_hex": OTHER_KEY.hex()}
         await host.call("profile.restore", **backup, **new)

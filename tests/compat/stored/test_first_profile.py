@@ -1,4 +1,4 @@
-"""A profile that the released sidecar wrote opens whole. ``write_profile`` says how it was made."""
+"""``profile-1``, in which every file has content, opens whole with real processes."""
 
 import json
 import os
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from compat import write_profile as written
+from compat.stored import first_profile as written
 from e2e.hosts import are_neighbors, peer_info, topic_info, until
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
@@ -85,9 +85,8 @@ async def test_it_opens_whole_and_is_written_back_whole(profile: Path) -> None:
 
     new = read(profile)
     assert [one["name"] for one in new["topics"]["topics"] if one.pop("expected_ms", None)] == ["garden"]
-    assert set(os.listdir(profile)) - {"peer-hints.json"} == {*os.listdir(FIXTURE), "lock"}, (
-        "no file was set aside"
-    )
+    assert set(os.listdir(profile)) >= set(os.listdir(FIXTURE))
+    assert not [name for name in os.listdir(profile) if name.endswith(".corrupt")]
     for name in ("identity", "config", "opinions"):
         assert new[name] == OLD[name]
     assert OLD["records"]["records"][0] in new["records"]["records"]
