@@ -77,8 +77,7 @@ def vendor(folder: Path, kind: type[Manifest], programs: list[Program]) -> list[
     for path in sorted((folder / "vendor").iterdir()):
         old = kind.archive(path.name)
         if old and new.get(old.system, old) != old:
-            # An unused one without a hash may be a copy that the user keeps there.
-            if (old.has_hash or old in before.values()) and is_as_packed(path):
+            if is_as_packed(path):
                 path.unlink()
             else:
                 notes.append(f"vendor/{old.name} is not used. It is kept, as it may be your own work.")

@@ -20,8 +20,7 @@ import packages
 from packages import ROOT, TARGETS, VERSION, Entry, Target
 
 Program = tuple[Target, list[Entry]]
-# Projects of 0.8.0 and before have only the version.
-BUILD = r"(?P<version>\d+\.\d+\.\d+)(?:[-+](?:g(?P<commit>[0-9a-f]+)\.)?h[0-9a-f]+)?"
+BUILD = r"(?P<version>\d+\.\d+\.\d+)[-+](?:g(?P<commit>[0-9a-f]+)\.)?h[0-9a-f]+"
 
 
 @dataclass(frozen=True)
@@ -38,10 +37,6 @@ class Archive:
             if self.commit
             else f"{self.version} of an unknown commit"
         )
-
-    @property
-    def has_hash(self) -> bool:
-        return bool(re.search(r"[-+.]h[0-9a-f]{8}[-.]", self.name))
 
     @property
     def system_name(self) -> str:

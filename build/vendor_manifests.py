@@ -64,11 +64,7 @@ class Npm:
         for system, archive in archives.items():
             name = npm_name(system)
             present = [key for key in self.SECTIONS if name in about.get(key, {})]
-            wanted = ["optionalDependencies"] if system else present or ["dependencies"]
-            for key in present:
-                if key not in wanted:
-                    del about[key][name]
-            for key in wanted:
+            for key in present or ["optionalDependencies" if system else "dependencies"]:
                 about.setdefault(key, {})[name] = f"file:vendor/{archive.name}"
         if about == json.loads(self.file.text):
             return self.file.encoded(self.file.text)

@@ -1,18 +1,14 @@
-"""What `make vendor` changes in a Tauri project: its vendored Rust, and how it finds the program."""
+"""What `make vendor` changes in a Tauri project: its vendored Rust."""
 
 import hashlib
 import re
 from pathlib import Path
 
 from new_files import PLUGIN, vendored_rust
-from vendor_archives import git
 from vendor_manifests import RefusedError, TextFile
 
 RECORD = "vendor/kukuri-sidecar.sums"  # What we wrote last, to tell it from the user's edits.
 CHOSEN = "../node_modules/.kukuri-sidecar/program/"
-FIXED = r"\.\./node_modules/kukuri-sidecar-\w+-\w+/program/"  # as in projects of 0.8.0 and before
-CALL = "choose_program::copy();"
-MODULE = '#[path = "../vendor/choose_program.rs"]\nmod choose_program;\n'
 
 Changes = dict[str, bytes | None]  # In the order of writing; None deletes the file.
 
@@ -25,25 +21,12 @@ def changes(folder: Path) -> tuple[Changes, list[str]]:
     sources, notes = new_sources(folder)
     config = folder / "src-tauri/tauri.conf.json"
     text = TextFile(config).text if config.is_file() else ""
-    if len(re.findall(FIXED, text)) == 1:
-        chosen = TextFile(config).encoded(re.sub(FIXED, CHOSEN, text))
-        sources |= {"src-tauri/build.rs": calling_us(folder), "src-tauri/tauri.conf.json": chosen}
-    elif CHOSEN not in text:
+    if CHOSEN not in text:
         notes.append(
             "src-tauri/ bundles the program in a way of your own, which is left as it is. "
             "vendor/choose_program.rs says how to let the build choose it."
         )
     return sources, notes
-
-
-def calling_us(folder: Path) -> bytes:
-    script = TextFile(folder / "src-tauri/build.rs")
-    if CALL in script.text:
-        return script.encoded(script.text)
-    text, count = re.subn(r"(?m)^fn main\(\)[^{]*\{", rf"\g<0>\n    {CALL}", script.text)
-    if count != 1:
-        raise RefusedError(f"Begin `main` of {script.path} with `{CALL}`, and add these lines:\n{MODULE}")
-    return script.encoded(f"{text}\n{MODULE}")
 
 
 def blob_id(data: bytes) -> str:
@@ -62,15 +45,12 @@ def new_sources(folder: Path) -> tuple[Changes, list[str]]:
     if links := [name for name in names if (folder / name).resolve() != vendor / name.partition("/")[2]]:
         raise RefusedError(f"{folder / links[0]} leads elsewhere, as by a link. Remove the link first.")
     found = {name: blob_id((folder / name).read_bytes()) for name in names if (folder / name).is_file()}
-    # Projects of 0.8.0 and before have no record, but the clone's history has all that they were given.
-    released = re.findall(r"(\w+) blob", git("cat-file", "--batch-check", stdin="\n".join(found.values())))
-    edited = [
-        name for name, one in found.items() if one not in (ids.get(name), recorded.get(name), *released)
-    ]
+    edited = [name for name, one in found.items() if one not in (ids.get(name), recorded.get(name))]
     if in_the_way := [name for name in edited if name in ids and ids[name] != recorded.get(name)]:
         raise RefusedError(
-            "The upgrade would overwrite these files, which were edited, or come from a commit that this "
-            "clone lacks:\n" + "".join(f"  {name}\n" for name in in_the_way) + "Move them out of vendor/, "
+            "The upgrade would overwrite these files, which were edited:\n"
+            + "".join(f"  {name}\n" for name in in_the_way)
+            + "Move them out of vendor/, "
             "run `make vendor` again, and then carry your edits over."
         )
     sources: Changes = {

@@ -120,7 +120,7 @@ export class RoomProvider extends ObservableV2 {
     if (origin === this) return;
     this.#unsent.push(update);
     const sending = this.#sendUpdates();
-    this.#room.waitUntil?.(sending);
+    this.#room.waitUntil(sending);
   };
 
   #onAwareness = ({ added, updated, removed }, origin) => {
@@ -325,7 +325,7 @@ class Store {
       if (this.#waiting.some(({ isOwn }) => isOwn)) throw new Error("the last edits are not saved: await `destroy` before the room ends");
       this.#stop(new Error("this room was left or closed"));
     } catch (error) {
-      if (signal.aborted || ["mode_mismatch", "method_not_found"].includes(error.kind)) return;
+      if (signal.aborted || error.kind === "mode_mismatch") return;
       this.#stop(error);
       this.#options.onError(error);
     }
@@ -403,7 +403,7 @@ class Store {
   #onUpdate = (update, origin) => {
     if (this.#isApplying) this.#options.onNews();
     if (this.isKept) this.#wait(update, origin === this.#options.origin ? AUTHOR_MS : null);
-    if (origin !== this.#options.origin && !this.#endPause) this.#room.waitUntil?.(this.#saveEdits());
+    if (origin !== this.#options.origin && !this.#endPause) this.#room.waitUntil(this.#saveEdits());
   };
 
   /** Resolves when the own edits so far are saved, also those made while the state was being read, or `onError` has been told. */

@@ -2,8 +2,7 @@
 import { Backlog } from "./backlog.mjs";
 import { Checks } from "./checks.mjs";
 import { checkedName, NAME_KEY, nameEntry, nameIn } from "./lasting_names.mjs";
-import { notesIn, withNotes } from "./notes.mjs";
-import { explainDryRun } from "./older.mjs";
+import { notesIn } from "./notes.mjs";
 import { State } from "./state.mjs";
 import { warnOfNotes } from "./warnings.mjs";
 
@@ -18,7 +17,6 @@ import { warnOfNotes } from "./warnings.mjs";
  * @property {() => LastingNames[]} names those of the open rooms
  */
 
-const NONE = { standing: null, unlocked: false, devices: [], keepers: [], rooms: [], store: null, note: null };
 const NO_SETTINGS = "settings and the name need an account: call account.create or account.join, and wait until its standing is active";
 const ignore = () => {};
 
@@ -81,7 +79,7 @@ export class AccountView {
 
   async #read() {
     const { call, id, names } = this.#node;
-    const told = await call("account.get").catch((error) => (error.kind === "method_not_found" ? NONE : Promise.reject(error)));
+    const told = await call("account.get");
     if (this.store && told.store !== this.store) this.state.reload();
     this.store = told.store; // From now on its events count, as one may overtake the name's answer.
     const name = told.store ? nameIn(await call("state.get", { topic_id: told.store, key: NAME_KEY })) : null;
@@ -110,10 +108,11 @@ function infoOf({ standing, unlocked, note, notes, devices, keepers, rooms }, na
     standing,
     unlocked,
     name,
-    ...notesIn({ note, notes }),
-    devices: devices.map(({ endpoint_id: id, standing, name = null, linked_ms: linkedMs = null }) => ({ id, standing, own: id === ownId, name, linkedMs })),
+    note,
+    notes,
+    devices: devices.map(({ endpoint_id: id, standing, name, linked_ms: linkedMs }) => ({ id, standing, own: id === ownId, name, linkedMs })),
     keepers,
-    rooms: rooms.map(({ topic_id: id, left_by: leftBy, ...rest }) => ({ id, leftBy, ...rest, ...notesIn(rest) })),
+    rooms: rooms.map(({ topic_id: id, left_by: leftBy, ...rest }) => ({ id, leftBy, ...rest })),
   };
 }
 
@@ -175,8 +174,7 @@ export class Account {
     try {
       /** @type {import("./schema.d.cts").AccountFetchResult} */
       const result = await this.#node.call("account.fetch", { endpoint_id: id }, signal && { signal });
-      // Version 0.7.0 names no files.
-      return { ...withNotes(result), unreadable: (result.unreadable ?? []).map(({ topic_id: roomId, ticket, name, rest }) => ({ roomId, ticket, name, rest })) };
+      return { ...result, unreadable: result.unreadable.map(({ topic_id: roomId, ticket, name, rest }) => ({ roomId, ticket, name, rest })) };
     } finally {
       this.#view.fetches.delete(hear);
     }
@@ -184,14 +182,12 @@ export class Account {
 
   /** @param {string} id */
   async remove(id) {
-    const result = await this.#change("remove", { endpoint_id: id });
-    // Version 0.6.0 cannot tell, so no group counts as whole.
-    return { ...result, ...notesIn(result), incomplete: result.incomplete ?? (await this.get()).rooms.map((room) => room.id) };
+    return await this.#change("remove", { endpoint_id: id });
   }
 
   /** @param {string} id */
   async previewRemove(id) {
-    return withNotes(await this.#preview("remove", { endpoint_id: id }));
+    return await this.#preview("remove", { endpoint_id: id });
   }
 
   /** @param {string} id */
@@ -232,15 +228,12 @@ export class Account {
 
   /** @param {string} verb @param {object} params */
   #preview(verb, params) {
-    return this.#call(verb, { ...params, dry_run: true }).catch(explainDryRun);
+    return this.#call(verb, { ...params, dry_run: true });
   }
 
   /** @param {string} verb @param {object} params */
   #call(verb, params) {
-    return this.#node.call(`account.${verb}`, params).catch((error) => {
-      if (error.kind === "method_not_found") error.message += "; this sidecar is older than accounts: update it";
-      throw error;
-    });
+    return this.#node.call(`account.${verb}`, params);
   }
 }
 

@@ -82,6 +82,17 @@ export declare class SidecarExit extends Error {
 export declare class SidecarClosed extends SidecarExit {}
 
 /**
+ * `Kukuri.open` has refused a sidecar that is older than the client.
+ * @group Errors
+ */
+export declare class SidecarTooOld extends Error {
+  readonly kind: "sidecar_too_old";
+  readonly retryable: false;
+  /** The two versions. */
+  readonly details: { sidecar: string; client: string };
+}
+
+/**
  * Events in order. `break` or `return()` unsubscribes; it throws SidecarExit when the process dies unasked.
  * @group Without rooms
  */

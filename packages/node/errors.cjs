@@ -36,6 +36,14 @@ class SidecarClosed extends SidecarExit {
   }
 }
 
+/** `Kukuri.open` has refused a sidecar that is older than the client. */
+class SidecarTooOld extends Error {
+  constructor({ message, ...fields }) {
+    super(message);
+    Object.assign(this, { name: "SidecarTooOld", ...fields });
+  }
+}
+
 const MAX_FRAME_BYTES = 1 << 20;
 const MESSAGE = { field: "payload_b64", limit: 786_048, kind: "message_too_large", code: 1301, advice: "offer it with `share` or `blob.add`" };
 const BLOB = { field: "data_b64", limit: 750 * 1024, kind: "blob_too_large", code: 1501, advice: "write it to a file and pass its path" };
@@ -51,4 +59,4 @@ function explained(error, method, params) {
   return { code: -32602, message: reason, data: { kind: "invalid_params", details: { path: "", reason } } };
 }
 
-module.exports = { explained, RpcError, SidecarClosed, SidecarExit, UNADDRESSED };
+module.exports = { explained, RpcError, SidecarClosed, SidecarExit, SidecarTooOld, UNADDRESSED };

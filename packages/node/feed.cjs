@@ -75,7 +75,7 @@ class Feed {
   release() {
     const reader = this.#reader;
     if (!reader.held) return;
-    reader.events.push({ type: "restarted", ts_ms: Date.now() }, false);
+    reader.events.push({ type: "restarted", ts_ms: Date.now() });
     this.#pass(reader.held, reader);
     reader.held = null;
   }
@@ -123,9 +123,9 @@ class Feed {
       const kept = unread.filter((event) => event.subscription === subscription && event.seq > seen);
       const missed = (kept.length > 0 ? kept[0].seq - 1 : lastSeq) - seen;
       if (missed > 0) {
-        events.push({ subscription, seq: seen + 1, ts_ms: Date.now(), type: "lagged", topic_id: null, missed }, false);
+        events.push({ subscription, seq: seen + 1, ts_ms: Date.now(), type: "lagged", topic_id: null, missed });
       }
-      for (const event of kept) events.push(event, false);
+      for (const event of kept) events.push(event);
     }
   }
 

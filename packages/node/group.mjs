@@ -1,9 +1,8 @@
 /** Who is in a room that is a group, and the calls that change that. The rules are the sidecar's (docs/reference/groups.md). */
-import { notesIn, withNotes } from "./notes.mjs";
-import { explainDryRun, explainModeration } from "./older.mjs";
+import { notesIn } from "./notes.mjs";
 import { checkOptions, warnOfNotes } from "./warnings.mjs";
 
-export const GROUP_TYPES = ["group.*"]; // a pattern, as not every sidecar has every type
+export const GROUP_TYPES = ["group.*"];
 const LONGEST_WAIT_MS = 300_000;
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
 const NOT_ADMITTED = { code: 1330, kind: "not_admitted", message: "no member has let this device in yet: one must be online", retryable: true };
@@ -12,12 +11,6 @@ const NOT_APPROVED = { ...NOT_ADMITTED, message: "no admin has approved this dev
 /** Objects of other rooms have no `person`, so they stay equal to those that programs have stored. */
 export const personOf = ({ person }) => (person ? { person } : {});
 
-/** Adds what to do to the error of a sidecar without groups. */
-export function explainGroups(error) {
-  if (error.kind === "method_not_found") error.message += "; this sidecar is older than groups: update it";
-  throw error;
-}
-
 /** A misspelt `deviceOnly` would remove the whole person, and a misspelt `hideMessages` would hide nothing. */
 function removalOf(what, id, options = {}) {
   const { deviceOnly = false, hideMessages = false, ...others } = options;
@@ -25,12 +18,12 @@ function removalOf(what, id, options = {}) {
   return { endpoint_id: id, device_only: deviceOnly, ...(hideMessages && { hide_messages: hideMessages }) };
 }
 
-/** Returns what `group.members` has told, with the lists in the client's spelling. An older sidecar knows no rulings or requests. */
-function viewOf({ awaits_keys, people, join_requests = [], ...rest }) {
+/** Returns what `group.members` has told, with the lists in the client's spelling. */
+function viewOf({ awaits_keys, people, join_requests, ...rest }) {
   return {
     ...rest,
-    people: people.map(({ read_only: readOnly = false, ...person }) => ({ ...person, readOnly })),
-    joinRequests: join_requests.map(({ endpoint_id: id, greeting, invitation_id: invitationId, claimed_at_ms: claimedAtMs = null }) => ({
+    people: people.map(({ read_only: readOnly, ...person }) => ({ ...person, readOnly })),
+    joinRequests: join_requests.map(({ endpoint_id: id, greeting, invitation_id: invitationId, claimed_at_ms: claimedAtMs }) => ({
       id,
       greeting,
       invitationId,
@@ -103,9 +96,8 @@ export class Group {
     const { role = "member", uses, expires, approval } = typeof options === "string" ? { role: options } : options;
     // JSON turns these into null, which would silently be the default.
     if ([uses, expires].some((one) => one != null && !Number.isFinite(one))) throw new TypeError("`uses` and `expires` must be finite numbers");
-    // An older sidecar refuses params that it does not know, even as null.
     const terms = { ...(uses != null && { uses }), ...(expires != null && { expires_in_ms: Math.ceil(expires) }), ...(approval && { approval }) };
-    const told = await this.#node.inTopic("topic.invite", { role, ...terms, ...more }).catch(explainModeration);
+    const told = await this.#node.inTopic("topic.invite", { role, ...terms, ...more });
     if (options.withNotes) return { invitation: told.invitation, id: told.invitation_id ?? null, ...notesIn(told) };
     warnOfNotes(told);
     return told.invitation;
@@ -120,8 +112,8 @@ export class Group {
     const all = [];
     let cursor = null;
     do {
-      const page = await this.#call("group.invitations", { cursor });
-      for (const { invitation_id: id, role, person, uses, used_by: usedBy, expires_at_ms: expiresAt, state, heard = null, approval = false } of page.invitations) {
+      const page = await this.#node.inTopic("group.invitations", { cursor });
+      for (const { invitation_id: id, role, person, uses, used_by: usedBy, expires_at_ms: expiresAt, state, heard, approval } of page.invitations) {
         all.push({ id, role, person, uses, usedBy, expiresAt, state, heard, approval });
       }
       cursor = page.cursor;
@@ -142,25 +134,25 @@ export class Group {
   }
 
   unhide(id) {
-    return this.#moderate("group.unhide", { endpoint_id: id });
+    return this.#change("group.unhide", { endpoint_id: id });
   }
 
   setReadOnly(id, readOnly = true) {
-    return this.#moderate("group.set_read_only", { endpoint_id: id, read_only: readOnly });
+    return this.#change("group.set_read_only", { endpoint_id: id, read_only: readOnly });
   }
 
   setAdminsOnly(adminsOnly = true) {
-    return this.#moderate("group.set_admins_only", { admins_only: adminsOnly });
+    return this.#change("group.set_admins_only", { admins_only: adminsOnly });
   }
 
   approve(id) {
-    return this.#moderate("group.approve", { endpoint_id: id });
+    return this.#change("group.approve", { endpoint_id: id });
   }
 
   async decline(ids) {
-    if (!Array.isArray(ids)) return await this.#moderate("group.decline", { endpoint_id: ids });
+    if (!Array.isArray(ids)) return await this.#change("group.decline", { endpoint_id: ids });
     // "Decline all" may find that another admin has just emptied the list.
-    return ids.length === 0 ? notesIn(null) : await this.#moderate("group.decline", { endpoint_ids: ids });
+    return ids.length === 0 ? notesIn(null) : await this.#change("group.decline", { endpoint_ids: ids });
   }
 
   confirm(id) {
@@ -168,11 +160,11 @@ export class Group {
   }
 
   async enrol() {
-    return withNotes(await this.#call("group.enrol", {}));
+    return await this.#node.inTopic("group.enrol", {});
   }
 
   revert(id) {
-    return this.#call("group.revert", { endpoint_id: id });
+    return this.#node.inTopic("group.revert", { endpoint_id: id });
   }
 
   setRole(id, role) {
@@ -188,22 +180,14 @@ export class Group {
     return (await this.#change("group.export", { forget: options.forget ?? false })).recovery;
   }
 
-  #call(method, params, explain = "hide_messages" in params ? explainModeration : explainGroups) {
-    return this.#node.inTopic(method, params).catch(explain);
-  }
-
   async #preview(method, params) {
-    return withNotes(await this.#call(method, { ...params, dry_run: true }).catch(explainDryRun));
-  }
-
-  #moderate(method, params) {
-    return this.#change(method, params, explainModeration);
+    return await this.#node.inTopic(method, { ...params, dry_run: true });
   }
 
   /** The answer can overtake the event, and the caller expects to see its own change. */
-  async #change(method, params, explain) {
-    const result = await this.#call(method, params, explain);
+  async #change(method, params) {
+    const result = await this.#node.inTopic(method, params);
     await this.refresh();
-    return withNotes(result);
+    return result;
   }
 }

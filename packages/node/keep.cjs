@@ -72,7 +72,7 @@ class KeptSidecar {
     const { timeoutMs = timeoutOf(method), signal } = knownOptions("call", options, CALL_OPTIONS);
     const late = AbortSignal.timeout(timerMs(timeoutMs));
     const given = signal ? AbortSignal.any([signal, late]) : late;
-    // Subscribing at an older sidecar takes two requests, and this call's events must not fall between them.
+    // A subscription that was begun before this call must get its events.
     const ready = unless(given, this.#subscribed).then(() => unless(given, this.#ready.promise));
     const sender = (sidecar) => (...call) => this.#send(sidecar, ...call, { timeoutMs, signal: given, [HOLDER]: options[HOLDER] });
     return await this.#settings.call(method, params, (this.#process ? ready : this.#unlessForgotten(method, ready, late)).then(sender));
@@ -159,7 +159,7 @@ class KeptSidecar {
   }
 
   async #launch() {
-    const sidecar = this.#spawn((...args) => this.#initialize(...args));
+    const sidecar = this.#spawn((params, send) => this.#settings.initialize(params, send));
     if (this.#process) this.#offset += NUMBERS_PER_PROCESS;
     this.#process = sidecar;
     const follow = (feed) => feed.follow(sidecar, this.#offset);
@@ -177,12 +177,6 @@ class KeptSidecar {
     for (const feed of this.#feeds) follow(feed).then(() => feed.release());
     this.#ready.resolve(sidecar);
     this.#enter({ phase: "running", pid: this.pid, run: this.run() });
-  }
-
-  async #initialize(sidecar, params, send) {
-    const started = await this.#settings.initialize(params, send);
-    await this.#providers.restore(sidecar);
-    return started;
   }
 
   #enter(state) {
@@ -211,12 +205,12 @@ class KeptSidecar {
           (error) => error,
         );
         if (signal.aborted) return;
-        if (reason?.kind === "profile_locked") return this.#giveUp(reason);
+        if (["profile_locked", "sidecar_too_old"].includes(reason?.kind)) return this.#giveUp(reason);
       }
     }
   }
 
-  /** Every further process would get the same key, and fail in the same way. */
+  /** Every further process would be the same program with the same key, and fail in the same way. */
   #giveUp(error) {
     const { kind, message, retryable } = error;
     const { data_dir: _, ...details } = error.details ?? {}; // Pages see the state.

@@ -1,5 +1,5 @@
 /** The providers of a KeptSidecar. Each new process gets them before `initialize`, so that no stranger slips in unasked. */
-const { RpcError, SidecarExit } = require("./errors.cjs");
+const { SidecarExit } = require("./errors.cjs");
 
 /**
  * @typedef {import("./client.d.cts").Sidecar} Sidecar
@@ -12,7 +12,6 @@ const { RpcError, SidecarExit } = require("./errors.cjs");
  */
 
 const DECIDE_SHARE = 0.8; // of a question's time; the rest is for the refusal to arrive
-const OLDER = "the sidecar is older than this client, so after a restart it may admit a peer before your provider is back: update it";
 
 class KeptProviders {
   /** @type {Set<Entry>} */
@@ -40,16 +39,13 @@ class KeptProviders {
     return { stop };
   }
 
-  /** Registers those that this process lacks. An older sidecar takes them only after `initialize`. @param {Sidecar} sidecar */
+  /** Registers those that this process lacks. @param {Sidecar} sidecar */
   async restore(sidecar) {
     for (const entry of this.#entries) {
       try {
         await this.#register(entry, sidecar);
       } catch (error) {
-        if (error instanceof RpcError && error.kind === "not_initialized") {
-          entry.at = undefined;
-          if (entry.args[1].admission) process.emitWarning(OLDER, "KukuriWarning");
-        } else if (entry.isAccepted) throw error; // `add` reports the refusal of a new one.
+        if (entry.isAccepted) throw error; // `add` reports the refusal of a new one.
       }
     }
   }
@@ -66,7 +62,7 @@ class KeptProviders {
 }
 
 /**
- * Only `true` admits. An older sidecar admits a peer about whom it hears nothing, so a slow handler has to refuse.
+ * Only `true` admits. A slow handler fails with a TimeoutError, which refuses.
  * @param {Admission} admission @returns {Admission}
  */
 function strict(admission) {

@@ -10,7 +10,6 @@ import { copyOf } from "./copies.mjs";
 import { Early } from "./early.mjs";
 import { personOf } from "./group.mjs";
 import { STORED } from "./inside.mjs";
-import { explainOlder } from "./queries.mjs";
 import { iterate, MAX_UNREAD_BYTES, Reader } from "./reader.mjs";
 import { Seen } from "./seen.mjs";
 
@@ -40,7 +39,6 @@ export class Loops {
   #sent = new Map(); // own session → its latest number
   #retracted = new Map(); // id → its author's `person`, and whether a listener was told
   #hasRetractions = false; // stays when all were hidings, and are undone
-  #comparesPositions = true; // until the sidecar turns out to send `topic.caught_up`, which none up to 0.9.0 does
   #isOver = false;
 
   /** `room` has `message`, which makes one of an entry, `emit`, `hears`, `history`, `checks` and `isKeeper`. */
@@ -63,7 +61,7 @@ export class Loops {
 
   /** Whether the room has its cursor in the process `run`. */
   follows(run) {
-    return this.#room.isKeeper || this.#node.isOlder || this.#cursor?.run === run;
+    return this.#room.isKeeper || this.#cursor?.run === run;
   }
 
   /** Gives up the room's cursor, and returns where the next one has to start. */
@@ -146,7 +144,7 @@ export class Loops {
       accepts,
       past,
       opening: null,
-      seen: this.#node.hasProfile && !this.#node.isOlder ? null : new Seen(),
+      seen: this.#node.hasProfile ? null : new Seen(),
       sent: early || isFirst || hasStart ? null : new Map(this.#sent),
       position: hasStart ? after : present,
       isBehind,
@@ -188,18 +186,17 @@ export class Loops {
     else if (!this.#cursors.some((one) => isSame(one, from))) return;
     // The next cursor repeats what is stored, unless the store has died with the process.
     else if (entry.stored && (this.#node.hasProfile || run === this.#cursors.at(-1).run)) return;
-    await this.pass(entry);
+    await this.#pass(entry);
   }
 
   /** Takes a `topic.caught_up` of the process `run`. */
   caughtUp({ cursors }, run) {
-    this.#comparesPositions = false;
     const isLevel = (one) => cursors.some((cursor) => isSame(one, { run, cursor }));
     if (isLevel(this.#cursor)) for (const loop of this.#loops) if (isLevel(loop.cursor)) this.#rejoin(loop);
   }
 
   /** Hands an entry of the room's cursor to the loops. */
-  async pass(entry) {
+  async #pass(entry) {
     const { stored } = entry;
     this.#showAgain(entry);
     const message = entry.kind === "retraction" ? this.#retract(entry) : this.#room.message(entry, this.#position);
@@ -213,16 +210,15 @@ export class Loops {
       if (!loop.isBehind) loop.position = this.#position;
       if (message && loop.isBehind && stored) loop.owed++;
       else if (message) this.#give(loop, this.#loops.size > 1 ? copyOf(message) : message, stored);
-      this.#meet(loop);
     }
     const mostBytes = (this.isForever ? 2 : 1) * MAX_UNREAD_BYTES;
     for (const { reader, filter } of this.#loops) if (!filter && reader.bytes > mostBytes) await reader.hasRoom(mostBytes);
   }
 
-  /** Hands a message to this member alone to the loops, as `pass` does. Returns null if no loop will get it. */
+  /** Hands a message to this member alone to the loops, as `#pass` does. Returns null if no loop will get it. */
   passDirect(entry) {
     if (this.#isOver || !(this.#early || [...this.#loops].some((loop) => !loop.filter))) return null;
-    return this.pass(entry);
+    return this.#pass(entry);
   }
 
   end(error) {
@@ -239,7 +235,6 @@ export class Loops {
     if (entry.kind === "retraction") this.#retract(entry);
     else if (!loop.filter) this.#hearStored(loop, entry);
     else if (!loop.accepts || loop.accepts(entry)) this.#give(loop, this.#room.message(entry, entry.position), entry.stored);
-    this.#meet(loop);
     if (!loop.isBehind || loop.reader.bytes <= MAX_UNREAD_BYTES) return;
     if (loop.filter && !entry.stored) return loop.reader.hasRoom(); // A later cursor could not make up for these.
     loop.isPaused = true;
@@ -271,7 +266,7 @@ export class Loops {
     if (loop.lastSent === loop.lastOwn) loop.lastSent = null; // An edit or a reaction may follow it.
     if (message.own && !message.direct) loop.lastOwn = message.id;
     if (loop.held) return void loop.held.push(message);
-    if (loop.seen && (stored || this.#node.isOlder) && !loop.seen.add(message)) {
+    if (loop.seen && stored && !loop.seen.add(message)) {
       // A sidecar that fetches a message anew may have other edits and reactions for it.
       return void (loop.filter?.folded && loop.reader.push({ ...message, changed: true }));
     }
@@ -282,10 +277,6 @@ export class Loops {
   #take(loop, message) {
     if (loop.isPaused && loop.reader.bytes <= MAX_UNREAD_BYTES / 4) this.#catchUp(loop);
     return !this.#retracted.has(message.id);
-  }
-
-  #meet(loop) {
-    if (this.#comparesPositions && loop.position !== null && loop.position === this.#position) this.#rejoin(loop);
   }
 
   /** The room's cursor feeds the loop from here on. */
@@ -309,19 +300,17 @@ export class Loops {
 
   #catchUp(loop) {
     loop.isPaused = false;
-    if (this.#node.isOlder && !loop.filter) return void this.#readPages(loop).catch((error) => this.#end(loop, error));
     const follow = async (run, call) => {
       if (!this.#loops.has(loop) || !loop.isBehind || loop.isPaused || loop.cursor?.run === run) return;
       const taken = new Set(Array.from(this.#loops, ({ index }) => index));
       for (let index = 1; loop.index === null; index++) if (!taken.has(index)) loop.index = index;
       loop.cursor = null;
       const start = loop.position === null ? { past: Boolean(loop.past) } : { after: loop.position };
-      const { cursor, position } = await call(loop.index, { ...start, ...loop.filter }).catch(explainOlder);
+      const { cursor, position } = await call(loop.index, { ...start, ...loop.filter });
       loop.cursor = { run, cursor };
       if (!this.#loops.has(loop) || !loop.isBehind) return this.#stop(loop);
       loop.position = position;
       this.#release(loop);
-      this.#meet(loop);
     };
     // A first loop that gets no cursor has a gap, but goes on.
     const refused = (error) => (loop.spare ? this.#goLive(loop) : this.#end(loop, error));
@@ -329,16 +318,6 @@ export class Loops {
     const opening = this.#node.follow(follow).catch((error) => this.#node.isDeath(error) || refused(error));
     loop.opening = opening;
     void opening.then(() => loop.opening === opening && (loop.opening = null));
-  }
-
-  /** An older sidecar has no cursors, and stores at most 10,000 messages. */
-  async #readPages(loop) {
-    const { messages } = await this.#room.history({ limit: Infinity }).catch((error) => {
-      if (error.kind !== "mode_mismatch" && !this.#node.isDeath(error)) throw error;
-      return { messages: [] };
-    });
-    loop.held = [...messages.reverse(), ...(loop.held ?? [])];
-    this.#release(loop);
   }
 
   #release(loop) {

@@ -23,11 +23,7 @@ class Providers {
       const replaced = this.#named.get(name);
       this.#named.set(name, provider); // The first question may be read together with the answer.
       try {
-        const register = (more) => this.#sidecar.call("provider.register", { name, kinds, ...more });
-        await register(provider.handlers.admission?.isStrict && { if_silent: "refuse" }).catch((error) => {
-          if (error.details?.path !== "if_silent") throw error;
-          return register(); // an older sidecar
-        });
+        await this.#sidecar.call("provider.register", { name, kinds, ...(provider.handlers.admission?.isStrict && { if_silent: "refuse" }) });
       } catch (error) {
         if (replaced) this.#named.set(name, replaced);
         else await this.#forget(name);

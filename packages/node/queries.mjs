@@ -1,5 +1,4 @@
 /** Turns the options of `history`, `messages` and `count` into calls. Only the sidecar decides what matches. */
-import { isUnknown } from "./older.mjs";
 import { isTable } from "./payload.mjs";
 import { checkOptions } from "./warnings.mjs";
 
@@ -9,8 +8,6 @@ const FILTERS = ["where", "search", "searchFields", "withPerson", "from", "notFr
 export const SCAN_MS = 600_000; // A scan of a full history can outlast the usual time-out.
 export const MAX_VALUES = 256; // as many as `where` takes for one field
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
-const NEW_PARAMS = ["where", "search", "search_fields", "with_person", "around", "after", "from", "not_from", "muted", "folded", "unread", "by", "sent", "with_hidden"];
-const OLDER = "the sidecar is older than this client, and lacks this call or one of its options: update it";
 
 /** @param {unknown} value */
 const isScalar = (value) => value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value);
@@ -93,12 +90,6 @@ export function requireWellFormed(params) {
 
 /** @param {CountOptions} checked */
 export const paramsOf = (checked) => Object.fromEntries(Object.entries(checked).map(([name, value]) => [name.replace(/[A-Z]/, (capital) => `_${capital.toLowerCase()}`), value]));
-
-/** @param {any} error @returns {never} */
-export function explainOlder(error) {
-  if (error && (error.kind === "method_not_found" || NEW_PARAMS.some((name) => isUnknown(error, name)))) error.message = OLDER;
-  throw error;
-}
 
 /**
  * Joins as many counts with `by` as its values need, since a list can have more rows than one call takes.

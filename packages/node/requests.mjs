@@ -45,7 +45,6 @@ export class Requests {
 
   /** Tells the sidecar of the handlers after a join. The room also works where it cannot have any. */
   async restore(topic_id) {
-    if (this.#node.isOlder) return;
     await this.#node.call("topic.handle", { topic_id, ...this.#declaration() }).catch((error) => {
       if (this.#node.isDeath(error)) throw error;
       if (this.#handlers.size > 0) warn(`the room's handlers get no requests: ${error.message}`);
@@ -106,7 +105,6 @@ export class Requests {
   /** In Tauri the sidecar outlives the node, and must not keep members waiting for it. */
   close(topic_id) {
     this.abortAll("left");
-    if (this.#node.isOlder) return;
     const fail = (request_id) => this.#respond({ request_id }, { error: "the room was closed" });
     this.#node
       .call("topic.handle", { topic_id, owner: this.#node.name })

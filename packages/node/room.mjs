@@ -9,7 +9,7 @@ import { Loops } from "./loops.mjs";
 import { notesIn, withoutNote } from "./notes.mjs";
 import { addBlob, blobOf, urlOf } from "./page/files.mjs";
 import { bytesOf, decode, encode, fromBase64, isBlob, isTable, toBase64, warnOfLosses } from "./payload.mjs";
-import { countOptionsOf, explainOlder, filtersOf, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
+import { countOptionsOf, filtersOf, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
 import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { checkOptions, refuseReceiver, warn } from "./warnings.mjs";
@@ -42,7 +42,7 @@ export class Room {
   /** `node` is what `Rooms` lends to each of its rooms. */
   constructor(node, { topic_id, name, access, max_payload_bytes, fingerprint }) {
     this.#node = node;
-    this.#fingerprint = fingerprint ?? null;
+    this.#fingerprint = fingerprint;
     this.#maxPayloadBytes = max_payload_bytes;
     Object.assign(this, { id: topic_id, name, access, me: {}, note: null, notes: [] });
     this.#group = new Group(node, { id: topic_id, changed: (before) => this.#regroup(before) });
@@ -230,7 +230,7 @@ export class Room {
     if (typeof person !== "string" || !person) throw new TypeError("sendPrivate takes a person's id, as in `room.people`, and then the data");
     const payload = encode(data, "a message");
     return await this.#inOrder(async () => {
-      const { message_id: id, state, note, warnings } = await this.#node.inTopic("group.send_private", { person, payload_b64: toBase64(payload) }).catch(explainOlder);
+      const { message_id: id, state, note, warnings } = await this.#node.inTopic("group.send_private", { person, payload_b64: toBase64(payload) });
       for (const text of note ? [note, ...warnings] : warnings) warn(text);
       return { id, state, warnings };
     }, payload);
@@ -288,7 +288,6 @@ export class Room {
       const sent = await this.#node.inTopic("topic.publish", params);
       if (sent.note) warn(sent.note);
       this.#loops.sent(sent);
-      if (this.#node.isOlder) void this.#loops.pass({ ts_ms: Date.now(), ...params, ...sent, author: this.#node.id() });
       return { id: sent.message_id, state: sent.state };
     } catch (error) {
       if (!keep && error.kind === "no_neighbors") return { id: null, state: "alone" };
@@ -356,7 +355,7 @@ export class Room {
     requireWellFormed(params);
     await this.#loops.begun();
     signal?.throwIfAborted();
-    return await this.#node.inTopic(method, params, { signal, timeoutMs: SCAN_MS }).catch(explainOlder);
+    return await this.#node.inTopic(method, params, { signal, timeoutMs: SCAN_MS });
   }
 
   async synced(options = {}) {
@@ -370,9 +369,9 @@ export class Room {
       for (let leftMs = Math.ceil(timeoutMs); ; leftMs = left()) {
         if (sent && leftMs > 0 && !this.#backlog.isEmpty) leftMs = await this.#backlog.stored(leftMs).then(left);
         const [timeout_ms, hasMissed] = [Math.min(leftMs, LONGEST_SYNC_MS), this.#backlog.mark()];
-        const result = await this.#node.inTopic("topic.sync", { timeout_ms, ...(sent && { sent }) }, { timeoutMs: timeout_ms + ANSWER_MS }).catch(explainOlder);
+        const result = await this.#node.inTopic("topic.sync", { timeout_ms, ...(sent && { sent }) }, { timeoutMs: timeout_ms + ANSWER_MS });
         const isDone = (unsent) => result.state === "synced" && !(sent && unsent);
-        const [told, isLast] = [result.unsent ?? true, leftMs <= LONGEST_SYNC_MS];
+        const [told, isLast] = [result.unsent, leftMs <= LONGEST_SYNC_MS];
         const unsent = told || hasMissed();
         // If only the client's writes are missing, the sidecar has answered before its time-out.
         if (isDone(unsent) || (isDone(told) ? left() === 0 : isLast)) return { ...result, unsent };
@@ -390,8 +389,7 @@ export class Room {
   async diagnose(options = {}) {
     checkOptions("diagnose", options, ["timeoutMs"]);
     const timeout_ms = Math.min(Math.ceil(options?.timeoutMs ?? 12_000), LONGEST_SYNC_MS);
-    const told = await this.#node.inTopic("topic.diagnose", { timeout_ms }, { timeoutMs: timeout_ms + ANSWER_MS });
-    return { ...told, notes: told.notes ?? [] }; // Older sidecars have no notes.
+    return await this.#node.inTopic("topic.diagnose", { timeout_ms }, { timeoutMs: timeout_ms + ANSWER_MS });
   }
 
   async retract(id) {
@@ -589,9 +587,6 @@ export class Room {
 
   async #hear(event) {
     switch (event.type) {
-      case "topic.message": // of an older sidecar
-        await this.#loops.pass(event);
-        break;
       case "topic.request":
       case "topic.request_ended":
       case "topic.direct":
@@ -655,8 +650,7 @@ export class Room {
       time: told.author_time_ms ?? told.ts_ms,
       late: told.late ?? false,
       direct: told.direct ?? false,
-      // An older sidecar does not tell `keep`, but a history stores all other messages.
-      ...(!told.direct && (told.keep ?? (!this.settings?.history || told.stored)) === false && { keep: false }),
+      ...(!told.direct && told.keep === false && { keep: false }),
       session: told.author_session ?? null,
       seq: told.author_seq ?? null,
       via: told.delivered_from ?? null,

@@ -23,7 +23,7 @@ const OPTIONS = {
   password: { calls: ["join"], params: (password) => ({ password }) },
   key: { calls: ["join"], params: (key_hex) => ({ key_hex }) },
   remember: { calls: ["join"], params: (remember) => ({ remember }) },
-  greeting: { calls: ["join"], params: (greeting) => greeting && { greeting } }, // A missing one is empty, and an older sidecar takes none.
+  greeting: { calls: ["join"], params: (greeting) => greeting && { greeting } }, // A missing one is empty.
   askAnyway: { calls: ["join"], params: (ask_anyway) => ask_anyway && { ask_anyway } },
   peers: { calls: ["join", "create"], params: (bootstrap) => bootstrap && { bootstrap } },
   history: { calls: ALL, params: (history) => history && { history: history === "forever" ? { forever: true } : history === true ? {} : history } },
@@ -103,6 +103,6 @@ const plainOf = (text) => text.normalize("NFKC").toLowerCase();
 function isName(which) {
   if (typeof which !== "string") return false;
   const plain = plainOf(which);
-  if (/kukuri(account|secret).{50}/.test(plain.replace(/[^a-z0-9]/g, ""))) return false; // An older sidecar would take it as a name.
+  if (/kukuri(account|secret).{50}/.test(plain.replace(/[^a-z0-9]/g, ""))) return false; // An account's link or secret is no name either.
   return !plain.includes("kukuritopic") && !plain.replace(/[^a-z]/g, "").includes("kukuritopictq");
 }

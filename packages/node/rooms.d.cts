@@ -28,7 +28,7 @@ export interface RoomSchema<Data = any, Value = any, DataIn = any, ValueIn = any
   state?: StandardSchema<Value, ValueIn> | Record<string, StandardSchema>;
 }
 
-/** One matter that the user should know of. Word the codes that you know, and show `message` for the others. With an older sidecar, `code` is `unknown`. */
+/** One matter that the user should know of. Word the codes that you know, and show `message` for the others. */
 export type Note = ResultNote;
 
 /** The warnings of a call. */
@@ -136,8 +136,8 @@ export interface RoomJoinRequest {
   greeting: string;
   /** The `id` of one of `invitations`. */
   invitationId: string;
-  /** When the applicant says that it asked, in Unix ms. Nobody checks this, but `new Date` takes it. Null with a sidecar up to 0.9.0. */
-  claimedAtMs: number | null;
+  /** When the applicant says that it asked, in Unix ms. Nobody checks this, but `new Date` takes it. */
+  claimedAtMs: number;
 }
 
 export interface RemoveOptions {
@@ -167,8 +167,8 @@ export interface RoomInvitation {
   uses: number;
   /** The devices that it has admitted. */
   usedBy: string[];
-  /** Another device or a keeper has heard of it. `null`: the sidecar is too old to tell. */
-  heard: boolean | null;
+  /** Another device or a keeper has heard of it. */
+  heard: boolean;
   /** It only lets people ask the admins, and never runs out. */
   approval: boolean;
   /** Unix time in milliseconds. */
@@ -522,14 +522,14 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   readonly me: MemberState;
   /** Unix time in milliseconds at which this node first joined; null if an older version did. */
   readonly joinedAt: number | null;
-  /** As of the last `join`; null with an older sidecar. */
+  /** As of the last `join`; null in a page that may not list topics. */
   readonly settings: RoomSettings | null;
   /** What the sidecar has warned of at the last join, in English. */
   readonly note: string | null;
   /** The same, with a code for each matter. */
   readonly notes: Note[];
-  /** Eight digits to compare with a member: if they differ, so does the name or the password. Do not log them. null with an older sidecar. */
-  readonly fingerprint: string | null;
+  /** Eight digits to compare with a member: if they differ, so does the name or the password. Do not log them. */
+  readonly fingerprint: string;
   /** Everybody who is here, this node first. */
   readonly members: RoomMember[];
   /** Whether this node is in the group; null in other rooms. */

@@ -2,35 +2,26 @@
 import { Account, AccountView } from "./account.mjs";
 import { Arrivals } from "./arrivals.mjs";
 import { SharedBound } from "./early.mjs";
-import { clearFiles } from "./files.mjs";
-import { explainGroups, GROUP_TYPES } from "./group.mjs";
+import { GROUP_TYPES } from "./group.mjs";
 import { Joins } from "./joins.mjs";
-import { notesIn, withNotes } from "./notes.mjs";
+import { notesIn } from "./notes.mjs";
 import { Notifications } from "./notifications.mjs";
-import { explainDryRun, explainModeration, isUnknown } from "./older.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
 import { isLikelyMistake, joinParams, localOptions, paramsOf, warnIfPublic } from "./room_options.mjs";
 import { settingsOf } from "./settings.mjs";
-import { explainJoin } from "./state.mjs";
 import { checkOptions, warn, warnOfNotes } from "./warnings.mjs";
 
 const TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch", "blob.*"];
+const HISTORY_TYPES = ["topic.entry", "topic.caught_up", "topic.synced", "topic.syncing", "topic.marked"];
 const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
 const MESSAGE_BYTES = 256 * 1024;
 const BEFORE_OFFLINE_MS = 2000; // Ours: short, as the user wants silence and later writes are stored all the same.
 const BEFORE_PREVIEW_MS = 2000; // Ours: the user waits for a question.
-const NO_CURSOR = 2 ** 31 - 1;
-const OPTIONAL = { free_files: "frees no files", index: "keeps no index" }; // params without which a room still works
-const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
-/** Returns the subscription that the rooms of the host `name` need of this sidecar. An older one has no cursors. */
-export async function eventFilter(call, name) {
-  const answer = await call("topic.unfollow", { cursor: NO_CURSOR }).catch((error) => (error.kind === "method_not_found" ? null : Promise.reject(error)));
-  if (!answer) return { types: [...TYPES, "topic.message"] };
-  const types = [...TYPES, "topic.entry", "topic.synced", "topic.syncing", "topic.marked", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES, "stream.*", "account.*", "topic.state"];
-  if (answer.tells_caught_up) types.push("topic.caught_up"); // An older sidecar would warn of the name.
-  return "was_open" in answer ? { types, cursor_prefix: `${name} ` } : { types }; // A sidecar has both fields or neither.
+/** Returns the subscription that the rooms of the host `name` need. */
+export function eventFilter(name) {
+  return { types: [...TYPES, ...HISTORY_TYPES, ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES, "stream.*", "account.*", "topic.state"], cursor_prefix: `${name} ` };
 }
 
 export class Rooms {
@@ -41,7 +32,6 @@ export class Rooms {
   #host;
   #account;
   #arrivals;
-  #isOlder;
   #joined = new Map(); // topic id → { room, joins, notes, inside, streams, rejoin, isLost, isOwn, hasHistory }
   #earlyBound = new SharedBound();
   #notifications = new Set();
@@ -60,7 +50,6 @@ export class Rooms {
    */
   constructor(host, id) {
     this.#host = host;
-    this.#isOlder = !host.types.includes("topic.entry");
     this.id = id;
     this.call = host.call;
     const names = () => Array.from(this.#joined.values(), ({ inside }) => inside.names);
@@ -95,10 +84,7 @@ export class Rooms {
     const local = localOptions(options);
     return await this.#inTurn(async () => {
       this.#requireOpen();
-      const create = (more) => this.call("group.create", { name: this.#host.tidyName(name).name, ...more });
-      const { topic_id } = await create(options.keeper === undefined ? {} : { keeper: options.keeper })
-        .catch((error) => (isUnknown(error, "keeper") ? create({}) : Promise.reject(error))) // An older sidecar enrols nothing.
-        .catch(explainGroups);
+      const { topic_id } = await this.call("group.create", { name: this.#host.tidyName(name).name, keeper: options.keeper });
       return await this.#enter({ ...params, topic_id }, local).catch(async (error) => {
         // A refused option must not leave behind a group that nobody has seen. If this fails too, `remembered` has it.
         if (!this.#host.isDeath(error) && !this.#joined.has(topic_id)) await this.call("topic.leave", { topic_id }).catch(() => {});
@@ -181,7 +167,7 @@ export class Rooms {
 
   async backup(path, options = {}) {
     // The sidecar refuses an unknown option, so a misspelt password cannot leave the backup unencrypted.
-    return withNotes(await this.call("profile.backup", { ...options, path: this.#host.absolute(path) }));
+    return await this.call("profile.backup", { ...options, path: this.#host.absolute(path) });
   }
 
   async close() {
@@ -222,7 +208,7 @@ export class Rooms {
 
   /** Another window may have moved the switch. Its event may be out of date by now. */
   #readSwitch() {
-    void this.#switch(async () => (await this.call("node.info")).working_offline ?? false);
+    void this.#switch(async () => (await this.call("node.info")).working_offline);
   }
 
   #readAccount() {
@@ -287,7 +273,7 @@ export class Rooms {
     this.#requireOpen();
     const run = await this.#restore();
     const isKnown = Array.from(this.#joined.values()).some(({ joins }) => joins.has(params));
-    const follow = isKnown || this.#isOlder ? undefined : this.#named(0);
+    const follow = isKnown ? undefined : this.#named(0);
     const [joined, used] = await this.#join(params, follow).catch((error) => {
       if (follow && this.#host.isDeath(error)) this.#lagged(0); // The join may have replaced the cursor of a room.
       throw error;
@@ -329,7 +315,7 @@ export class Rooms {
     let last;
     for (const params of entry.joins.repeats(changes)) {
       try {
-        last = { params, joined: await this.#ask(params, follow) };
+        last = { params, joined: await this.call("topic.join", { ...params, follow }) };
         if (last.joined.follow) loops.followed(run, last.joined.follow);
         else if (last.joined.created) loops.release(); // Somebody has left the topic, which ends its cursors.
         this.#note(entry, last.joined);
@@ -359,7 +345,7 @@ export class Rooms {
     // A page may be allowed to join, but not to list.
     const listed = await this.call("topic.list", { topic_ids: [topic_id] }).catch((error) => (this.#host.isDeath(error) ? Promise.reject(error) : null));
     for (const topic of listed?.topics ?? []) {
-      entry.room.joinedAt ??= topic.joined_at_ms ?? null; // A sidecar without a profile forgets it at a restart.
+      entry.room.joinedAt ??= topic.joined_at_ms; // A sidecar without a profile forgets it at a restart.
       entry.room.settings = settingsOf(topic);
     }
     if (entry.room.access !== "keeper") await entry.inside.requests.restore(topic_id);
@@ -387,28 +373,11 @@ export class Rooms {
     const { presence, ...unseen } = params;
     for (const attempt of [{ ...size, ...params }, params, unseen]) {
       try {
-        return [await this.#ask(attempt, follow), attempt];
+        return [await this.call("topic.join", { ...attempt, follow }), attempt];
       } catch (error) {
         if (error.kind !== "mode_mismatch" || attempt === unseen) throw error;
       }
     }
-  }
-
-  /** Calls `topic.join`, also at an older sidecar, which neither takes `access` nor returns the settings. */
-  async #ask(attempt, follow) {
-    const joined = await this.call("topic.join", { ...attempt, follow }).catch((error) => {
-      for (const [name, lack] of Object.entries(OPTIONAL)) {
-        if (!isUnknown(error, name)) continue;
-        if (attempt[name]) warn(`the sidecar is older than this client, so it ${lack}: update it`);
-        return this.#ask({ ...attempt, [name]: undefined }, follow);
-      }
-      if (isUnknown(error, "ask_anyway")) return this.#ask({ ...attempt, ask_anyway: undefined }, follow); // An older sidecar always asks.
-      explainJoin(error);
-      if (!isUnknown(error, "access")) explainModeration(error);
-      return this.#ask({ ...attempt, access: undefined });
-    });
-    if ("presence" in joined) return joined;
-    return { ...joined, presence: attempt.presence && { state: {}, ...attempt.presence }, note: joined.note ?? OLDER };
   }
 
   #add(joined) {
@@ -432,7 +401,6 @@ export class Rooms {
         absolute: this.#host.absolute,
         isDeath: this.#host.isDeath,
         hasProfile: this.#host.hasProfile,
-        isOlder: this.#isOlder,
         earlyBound: this.#earlyBound,
         name: this.#host.name,
         call: this.call,
@@ -470,7 +438,6 @@ export class Rooms {
           this.#progress.add(listener);
           return () => this.#progress.delete(listener);
         },
-        isJoined: () => !this.#isClosed && this.#joined.get(topic_id) === entry,
         leave: (forget, removeFiles) =>
           this.#inTurn(async () => {
             if (forget && this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");
@@ -489,7 +456,7 @@ export class Rooms {
               if (error.kind !== "unknown_topic") throw error;
             });
             warnOfNotes(Object.assign(entry.room, notesIn(left)));
-            if (removeFiles) await clearFiles(this.call, () => this.#all("blob.list", {}, "blobs"), entry.room);
+            if (removeFiles) await this.call("blob.clear", { topic_id });
             return left;
           }),
         previewLeave: async () => {
@@ -497,7 +464,7 @@ export class Rooms {
           await entry.inside.backlog.stored(BEFORE_PREVIEW_MS);
           requireJoined();
           // `inTopic` would join a topic again that another window has left.
-          const told = await this.call("topic.leave", { topic_id, dry_run: true }).catch((error) => (error.kind === "unknown_topic" ? null : explainDryRun(error)));
+          const told = await this.call("topic.leave", { topic_id, dry_run: true }).catch((error) => (error.kind === "unknown_topic" ? null : Promise.reject(error)));
           return notesIn(told);
         },
       },
@@ -518,13 +485,9 @@ export class Rooms {
     return new Streams({ room: entry.room, call: this.call, absolute, isDeath, run: runOf, inTurn: (work) => this.#inTurn(work), ready, tell: entry.inside.streamFailed });
   }
 
-  /** Pauses the topic unless another window has it open, which an older sidecar cannot tell. */
+  /** Pauses the topic unless another window has it open. */
   async #pause({ room, inside }) {
-    const params = { topic_id: room.id, forget: false };
-    const left = await this.call("topic.leave", { ...params, cursor_prefix: `${this.#host.name} ` }).catch((error) => {
-      if (!isUnknown(error, "cursor_prefix")) throw error;
-      return this.call("topic.leave", params);
-    });
+    const left = await this.call("topic.leave", { topic_id: room.id, forget: false, cursor_prefix: `${this.#host.name} ` });
     if (left.state !== "paused") inside.requests.close(room.id);
     return left;
   }

@@ -3,12 +3,8 @@
 /** @param {{ max_bytes?: number | null } | null} limit */
 const sizeOf = (limit) => (limit ? { maxBytes: limit.max_bytes } : false);
 
-/**
- * Returns null for the row of an older sidecar.
- * @param {import("./schema.d.cts").TopicInfo} topic a row of `topic.list`
- */
+/** @param {import("./schema.d.cts").TopicInfo} topic a row of `topic.list` */
 export function settingsOf(topic) {
-  if (topic.history === undefined) return null;
   return {
     history: topic.history ?? false,
     state: sizeOf(topic.shared_state),

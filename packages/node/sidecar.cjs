@@ -92,7 +92,7 @@ class Sidecar {
   async call(method, params = {}, options = {}) {
     const { timeoutMs = timeoutOf(method), signal } = knownOptions("call", options, CALL_OPTIONS);
     const send = (...call) => this.#request(...call, timeoutMs, signal);
-    if (method === "initialize" && this.#initialize) return await this.#initialize(this, params, send);
+    if (method === "initialize" && this.#initialize) return await this.#initialize(params, send);
     if (method === "provider.register") return await this.#holders.register(options[HOLDER], params, send);
     if (method === "provider.unregister") return await this.#holders.unregister(options[HOLDER], params, send);
     return await this.#request(method, params, timeoutMs, signal);
@@ -105,19 +105,11 @@ class Sidecar {
     const subscription = new Subscription(null, highWaterMark, () => this.#unsubscribe(subscription));
     const reader = passedTo ?? subscription; // a Feed passes the events on, and only its reader frees credit
     // Registered while the answer is read: the first events may stand in the same chunk.
-    const ask = (credit) =>
-      this.#request("events.subscribe", { ...params, credit }, timeoutMs, signal, ({ subscription: id, warnings }) => {
-        Object.assign(subscription, { id, warnings, filter: this.#filters.get(id) });
-        this.#subscriptions.get(id)?.discard();
-        this.#subscriptions.set(id, subscription);
-        if (credit === undefined) return;
-        reader.grantThrough((more) =>
-          this.#send(frame({ method: "events.grant", params: { subscription: id, credit: more } })),
-        );
-      });
-    const answered = ask(reader.firstCredit()).catch((error) => {
-      if (error instanceof RpcError && error.details?.path === "credit") return ask(undefined); // an older sidecar
-      throw error;
+    const answered = this.#request("events.subscribe", { ...params, credit: reader.firstCredit() }, timeoutMs, signal, ({ subscription: id, warnings }) => {
+      Object.assign(subscription, { id, warnings, filter: this.#filters.get(id) });
+      this.#subscriptions.get(id)?.discard();
+      this.#subscriptions.set(id, subscription);
+      reader.grantThrough((credit) => this.#send(frame({ method: "events.grant", params: { subscription: id, credit } })));
     });
     if (params?.subscription != null) this.#continuing.add(answered);
     await answered.finally(() => this.#continuing.delete(answered));

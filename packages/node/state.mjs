@@ -3,7 +3,6 @@ import { copyOf } from "./copies.mjs";
 import { personOf } from "./group.mjs";
 import { FOLLOW, NAMED } from "./inside.mjs";
 import { isNameKey } from "./lasting_names.mjs";
-import { isUnknown } from "./older.mjs";
 import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 import { iterate } from "./reader.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
@@ -12,7 +11,6 @@ import { Writes } from "./writes.mjs";
 
 const PAGE_ENTRIES = 1000; // as many as `state.list` gives
 const DELETED = Symbol("deleted");
-const OLDER = "this sidecar is older than shared state: update it";
 const FULL = "this member cannot hold all of a room's shared state: join with a larger `state: { maxBytes }`";
 
 /** Returns the `state` of `topic.join` for the option `state`. */
@@ -21,11 +19,6 @@ export function stateParams(option) {
   const { maxBytes, ...others } = option;
   if (typeof option !== "object" || Object.keys(others).length > 0) throw new TypeError("state must be true or { maxBytes }");
   return maxBytes === undefined ? {} : { max_bytes: maxBytes };
-}
-
-/** Adds what to do to the error of a `topic.join` whose `state` an older sidecar has refused. */
-export function explainJoin(error) {
-  if (isUnknown(error, "state")) error.message += `; ${OLDER}`;
 }
 
 export class State {
@@ -185,7 +178,6 @@ export class State {
     try {
       return await answer;
     } catch (error) {
-      if (error.kind === "method_not_found") error.message += `; ${OLDER}`;
       if (error.kind === "mode_mismatch" && !this.#room.isKeeper) error.message += "; join the room with { state: true }";
       // A request that is too large to be read is refused with the limit of all topics.
       if (error.kind === "message_too_large" && params.key) error.details.limit = Math.min(error.details.limit, this.#room.maxPayloadBytes);

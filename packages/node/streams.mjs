@@ -1,7 +1,6 @@
 /** A room's listeners and forwards. The rules are the sidecar's (docs/reference/streams.md). Pages never load this file. */
 import { checkOptions, warn } from "./warnings.mjs";
 
-const OLDER = "the sidecar is older than this client, so it has no streams: update it";
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");
 
 /**
@@ -113,10 +112,7 @@ export class Streams {
 
   /** @param {End} end */
   async #open(end) {
-    const opened = await this.#node.call(end.method, { topic_id: this.#node.room.id, ...end.params }).catch((error) => {
-      if (error.kind === "method_not_found") error.message = OLDER;
-      throw error;
-    });
+    const opened = await this.#node.call(end.method, { topic_id: this.#node.room.id, ...end.params });
     Object.assign(end, { number: opened.stream, run: this.#node.run() });
     if ("port" in opened) end.params.port = (end.handle.port = opened.port) ?? 0; // The next process takes the same port.
   }

@@ -5,13 +5,10 @@ const GRANT_MS = 100; // a reader with a backlog returns credit this often, so t
 /**
  * Events of one subscription, as an async iterator. At most `highWaterMark` wait: the sidecar gets one credit for each
  * free place, and holds back further events. Stdout is never paused: a loop that awaits a call would wait forever.
- *
- * An older sidecar has no flow control. The oldest events are then dropped and told as one `lagged`.
  */
 class Subscription {
   discarded = false;
   #queue = [];
-  #lost = null;
   #waiting = []; // { resolve, reject } of next()
   #ended = false;
   #failure = null;
@@ -53,8 +50,7 @@ class Subscription {
     }
   }
 
-  /** `mayDrop` is false for events that are already in this process and so cannot grow without bound. */
-  push(event, mayDrop = !this.#grant) {
+  push(event) {
     if (this.#ended) return;
     const reader = this.#waiting.shift();
     if (reader) {
@@ -63,12 +59,6 @@ class Subscription {
       return;
     }
     this.#queue.push(event);
-    if (mayDrop && this.#queue.length > this.#highWaterMark) {
-      const oldest = this.#queue.shift();
-      const { subscription, seq, ts_ms } = oldest;
-      this.#lost ??= { subscription, seq, ts_ms, type: "lagged", topic_id: null, missed: 0 };
-      this.#lost.missed += oldest.type === "lagged" ? oldest.missed : 1;
-    }
   }
 
   end(failure) {
@@ -84,16 +74,10 @@ class Subscription {
   discard() {
     this.discarded = true;
     this.end(null);
-    this.#lost = null;
     return this.#queue.splice(0);
   }
 
   async next() {
-    if (this.#lost) {
-      const value = this.#lost;
-      this.#lost = null;
-      return { value, done: false };
-    }
     if (this.#queue.length > 0) {
       const value = this.#queue.shift();
       this.#returnCredit(1);

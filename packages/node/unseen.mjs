@@ -95,8 +95,7 @@ export class Unseen {
     for (let next; !(next = await this.#watch.next()).done; ) {
       const seen = this.#reached.splice(0);
       for (const write of seen) this.drop(write);
-      // A room from an older package gives whole views even when asked for changes.
-      onView(Array.isArray(next.value) ? { isAll: true, entries: next.value } : next.value, seen.flat());
+      onView(next.value, seen.flat());
     }
   }
 }

@@ -20,16 +20,18 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="uses the tools 
 
 LIB = "vendor/tauri-plugin-kukuri/src/lib.rs"
 RECORD = "vendor/kukuri-sidecar.sums"
-# The manifests of 0.8.0 on Linux, which the user has edited on Windows.
+# The manifests of 0.10.0 on Linux, which the user has edited on Windows.
+BUILD = "gc2a683c3.h0a1b2c3d"
+PROGRAM = f"vendor/kukuri-sidecar-linux-x64-0.10.0-{BUILD}.tgz"
 PACKAGE = {
     "name": "庭",
     "dependencies": {
-        "kukuri-sidecar": "file:vendor/kukuri-sidecar-0.8.0.tgz",
-        "kukuri-sidecar-linux-x64": "file:vendor/kukuri-sidecar-linux-x64-0.8.0.tgz",
+        "kukuri-sidecar": f"file:vendor/kukuri-sidecar-0.10.0-{BUILD}.tgz",
         "mine": "file:vendor/mine.tgz",
     },
+    "optionalDependencies": {"kukuri-sidecar-linux-x64": f"file:{PROGRAM}"},
 }
-WHEEL = "./vendor/kukuri_sidecar-0.8.0-py3-none-manylinux_2_36_x86_64.whl"
+WHEEL = f"./vendor/kukuri_sidecar-0.10.0+{BUILD}-py3-none-manylinux_2_36_x86_64.whl"
 KILLED_AT_THE_SECOND_CHANGE = """
 import os, runpy, sys
 changes = []
@@ -86,13 +88,13 @@ def refusal(folder: Path) -> str:
 @pytest.mark.parametrize(
     ("files", "advice"),
     [
-        ({"package.json": '{"dependencies": {"kukuri-sidecar": "^0.8"}}'}, "is not a project of `make new`"),
+        ({"package.json": '{"dependencies": {"kukuri-sidecar": "^0.10"}}'}, "is not a project of `make new`"),
         ({}, "There is no folder"),
         ({"requirements.txt": "flask\n"}, "is not a project of `make new`"),
         ({"package.json": "<<<<<<< HEAD"}, "cannot be read"),
         ({"package.json": "[]"}, "cannot be read"),
         ({"package.json": json.dumps(PACKAGE).replace("vendor/kukuri-sidecar-l", "../l")}, "did not write"),
-        ({"requirements.txt": f"{WHEEL}\nKukuri_Sidecar==0.8.0\n"}, "Line 2 of"),
+        ({"requirements.txt": f"{WHEEL}\nKukuri_Sidecar==0.10.0\n"}, "Line 2 of"),
     ],
 )
 def test_what_is_not_our_project_is_refused(tmp_path: Path, files: dict[str, str], advice: str) -> None:
@@ -113,7 +115,7 @@ def test_make_checks_the_folder_as_typed_before_it_builds(tmp_path: Path) -> Non
 
 def test_a_second_system_joins_and_all_else_in_package_json_stays(tmp_path: Path) -> None:
     folder = npm_project(tmp_path / "app")
-    write(folder, {"vendor/kukuri-sidecar-linux-x64-0.8.0.tgz": b"theirs"})
+    write(folder, {PROGRAM: b"theirs"})
     before = content(folder)
     assert "The program for x86_64-unknown-linux-gnu " in (said := vendor(folder))
     assert " stale" in said
@@ -156,23 +158,23 @@ def test_an_upgrade_deletes_only_the_archives_that_we_put_there(tmp_path: Path) 
 
 
 @pytest.mark.repeated
-@pytest.mark.parametrize("version", ["0.9.0", "0.1.0", "10.100.10"])
+@pytest.mark.parametrize("version", ["0.10.0", "10.100.10"])
 @pytest.mark.parametrize("template", ["node", "python"])
 def test_the_clones_version_replaces_any_other_and_both_are_named(
     tmp_path: Path, template: str, version: str
 ) -> None:
-    folder, build = tmp_path / "app", "g59f90ed6.h0a1b2c3d"
+    folder = tmp_path / "app"
     if template == "node":
         manifest = npm_project(folder) / "package.json"
-        manifest.write_bytes(manifest.read_bytes().replace(b"0.8.0", f"{version}-{build}".encode()))
-        linux = f"kukuri-sidecar-linux-x64-{version}-{build}.tgz"
+        manifest.write_bytes(manifest.read_bytes().replace(b"0.10.0", version.encode()))
+        linux = f"kukuri-sidecar-linux-x64-{version}-{BUILD}.tgz"
     else:
-        linux = Path(WHEEL).name.replace("0.8.0", f"{version}+{build}")
-        lines = f"./vendor/{linux}\n./vendor/kukuri_sidecar-{version}+{build}-py3-none-any.whl\n"
+        linux = Path(WHEEL).name.replace("0.10.0", version)
+        lines = f"./vendor/{linux}\n./vendor/kukuri_sidecar-{version}+{BUILD}-py3-none-any.whl\n"
         manifest = write(folder, {"requirements.txt": lines.encode()}) / "requirements.txt"
     said = vendor(write(folder, {f"vendor/{linux}": b"theirs"}))
-    assert f"The client was {version} of commit 59f90ed6, and is now {__version__} of " in said
-    assert f"linux-gnu is stale: it is {version} of commit 59f90ed6." in said
+    assert f"The client was {version} of commit c2a683c3, and is now {__version__} of " in said
+    assert f"linux-gnu is stale: it is {version} of commit c2a683c3." in said
     assert "The client was" not in vendor(folder, "linux")
     named = re.findall(r"vendor/kukuri\S*?-(\d[\d.]*)[-+]", manifest.read_text("utf-8"))
     assert named == 3 * [__version__]

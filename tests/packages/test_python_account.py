@@ -13,7 +13,6 @@ from kukuri_client.rooms.state import NAME_KEY
 from kukuri_client.rooms.steps import Call, Until
 
 from kits.listeners import when
-from peers import released
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = pytest.mark.e2e
@@ -97,17 +96,6 @@ async def test_an_async_account_locks_and_spares_a_different_name(options):
             await node.account.settings.get("theme")
 
 
-@pytest.mark.long
-def test_an_older_sidecar_has_no_account_but_tells_of_rooms(options):
-    with Kukuri.open("older", **options | {"command": released.command(commit=released.SEVENTH)}) as node:
-        arrived = Queue()
-        node.on("room", arrived.put, names=True)
-        assert node.account.get().standing is None
-        with pytest.raises(RpcError, match="older than accounts"):
-            node.account.create()
-        assert node.call("group.create", name="club")["topic_id"] == arrived.get(timeout=DEADLINE_S).id
-
-
 def test_a_second_device_asks_for_approval_only_with_ask_anyway(options):
     with (
         Kukuri.open("admin", **options) as admin,
@@ -150,13 +138,3 @@ def test_ask_anyway_is_not_repeated_after_a_crash():
     joins = Joins()
     joins.add({"invitation": "link", "ask_anyway": True}, {"access": "private", "presence": None})
     assert ["ask_anyway" in one for one in joins.repeats({})] == [False]
-
-
-@pytest.mark.long
-def test_0_9_0_asks_without_ask_anyway(options):
-    older = options | {"command": released.command(commit=released.ELEVENTH), "env": None}
-    with Kukuri.open("admin", **options) as admin, Kukuri.open("guest", **older) as guest:
-        club, requests = admin.create("club"), Queue()
-        club.on("join_request", requests.put)
-        guest.join(club.invite(approval=True), ask_anyway=True)
-        assert requests.get(timeout=DEADLINE_S).id == guest.id

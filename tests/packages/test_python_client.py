@@ -10,12 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from kukuri_client import MAX_WAITING_EVENTS, RpcError, Sidecar, SidecarExit
+from kukuri_client import RpcError, Sidecar, SidecarExit
 
 from peers.sidecar import ROOT
 
 FAKE = ["node", str(ROOT / "packages" / "node" / "testing" / "fake_sidecar.mjs")]
-SUBSCRIPTION = 5  # the number that the fake gives, with events 1 and 2 in the same write
 
 
 @pytest.fixture
@@ -58,19 +57,6 @@ def test_events_behind_the_answer_are_not_lost(sidecar: Sidecar) -> None:
     assert [next(events)["seq"], next(events)["seq"]] == [1, 2]
     with pytest.raises(TimeoutError):
         events.get(timeout_s=0)
-
-
-@pytest.mark.parametrize("over", [-1, 0, 1, 2])
-def test_above_the_bound_the_oldest_are_dropped_and_counted(sidecar: Sidecar, over: int) -> None:
-    events = sidecar.subscribe()
-    total = MAX_WAITING_EVENTS + over
-    sidecar.call("flood", subscription=SUBSCRIPTION, **{"from": 3, "count": total - 2})
-    first = next(events)
-    if over <= 0:
-        assert (first["type"], first["seq"]) == ("x.y", 1)
-    else:
-        assert (first["type"], first["seq"], first["missed"]) == ("lagged", 1, over)
-        assert next(events)["seq"] == over + 1
 
 
 def test_its_death_is_told_to_calls_and_readers(sidecar: Sidecar) -> None:

@@ -11,7 +11,6 @@ from kukuri_client import Gap, Message
 from kukuri_client.rooms import early
 
 from kits.python_nodes import CLIENTS, opened
-from peers import released
 from peers.sidecar import DEADLINE_S, LOOPBACK
 
 pytestmark = pytest.mark.e2e
@@ -203,15 +202,6 @@ def test_what_a_node_without_a_profile_forgets_is_still_given():
         assert first(host, room, 2) == [1, 2]
 
 
-@pytest.mark.long
-def test_with_an_older_sidecar_the_host_keeps_the_messages(tmp_path):
-    with with_profile("blocking", tmp_path, command=released.command(commit=released.NINTH)) as host:
-        room = host.node.join("older", history="forever")
-        send(host, room, [1, 2])
-        room.leave()
-        assert first(host, room, 2) == [1, 2]
-
-
 @pytest.mark.usefixtures("three_fit")
 def test_a_first_loop_after_a_leave_is_told_of_its_gap(tmp_path):
     with with_profile("blocking", tmp_path) as host:
@@ -240,17 +230,3 @@ def test_a_first_loop_that_reads_from_disk_has_no_gap_after_a_retraction_and_a_h
         host.do(room.leave)
         assert rest(host, loop) == []
     assert gaps.empty()
-
-
-@pytest.mark.long
-@pytest.mark.usefixtures("three_fit")
-def test_a_first_loop_catches_up_quietly_at_a_sidecar_that_does_not_say_so(tmp_path, caplog, recwarn):
-    with with_profile("blocking", tmp_path, command=released.command(commit=released.ELEVENTH)) as host:
-        room = host.node.join("older", history="forever")
-        send(host, room, [1, 2, 3, 4])
-        loop = room.messages()
-        assert [one.data for one in take(host, loop, 4)] == [1, 2, 3, 4]
-        room.send(5)
-        assert take(host, loop, 1)[0].data == 5
-        assert not any(one.is_behind for one in room._state.loops.all if not one.filters)
-    assert "caught_up" not in caplog.text + str([one.message for one in recwarn])

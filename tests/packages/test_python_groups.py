@@ -12,7 +12,6 @@ from kits.listeners import heard, when
 from packages.test_python_lasting_rooms import restart
 from packages.test_python_requests import kind_of
 from packages.test_python_rooms import ENV
-from peers import released
 from peers.sidecar import DEADLINE_S, command
 
 pytestmark = pytest.mark.e2e
@@ -126,18 +125,6 @@ async def test_async_rooms_manage_a_group_and_only_leave_ends_it(options, tmp_pa
         assert [person.person for person in ada.people] == [ada.person]
         await ada.leave()
         assert await one.remembered() == []
-
-
-@pytest.mark.long
-def test_a_released_sidecar_has_rooms_but_no_groups(options):
-    with Kukuri.open("groups-test", **options | {"command": released.command(commit=released.THIRD)}) as node:
-        with pytest.raises(RpcError, match="older than groups"):
-            node.create("family")
-        room = node.join("lobby")
-        room.admitted()
-        assert (room.standing, room.people, room.members) == (None, [], [Member(node.id, {}, own=True)])
-        assert room.invite()
-        assert kind_of(room.invite, uses=2) == "invalid_params"
 
 
 @pytest.mark.long

@@ -10,7 +10,6 @@ from kukuri_client import Kukuri, RpcError, Sidecar, SidecarClosed, SidecarExit,
 from kukuri_client.rooms.joins import MAX_PEERS, MAX_WAYS, Joins
 
 from packages.test_python_rooms import ENV, listen
-from peers import released
 from peers.sidecar import DEADLINE_S, command
 
 pytestmark = pytest.mark.e2e
@@ -147,16 +146,6 @@ def test_the_async_client_keeps_a_room_too(options, caplog):
             await room.send("x")
 
     anyio.run(main)
-
-
-@pytest.mark.long
-def test_rooms_work_with_the_released_sidecar(open_node):
-    node = open_node(command=released.command(commit=released.THIRD))
-    room = node.join("staff", key=KEY, history={"hours": 48}, me={"name": "Ada"})
-    restart(node, room)
-    room.send("x")
-    assert (room.access, room.me, room.messages().get(DEADLINE_S).data) == ("private", {"name": "Ada"}, "x")
-    assert "older" in room.note
 
 
 @pytest.mark.parametrize("over", [-1, 0, 1])

@@ -14,7 +14,6 @@ from kukuri_client.rooms.node import NodeState
 
 from kits.listeners import heard, when
 from kits.python_nodes import CLIENTS, opened
-from peers import released
 from peers.sidecar import DEADLINE_S, LOOPBACK
 
 pytestmark = pytest.mark.e2e
@@ -210,39 +209,3 @@ def test_warnings_stay_text_and_have_their_notes(caplog):
         assert "account_links_ended" in codes(host.node.account.preview_leave())
         assert "last_admin" in codes(ada.preview_leave())
         assert "last_admin" in codes(ada.leave())
-
-
-@pytest.mark.long
-def test_0_8_0_refuses_each_new_option_and_does_the_rest(tmp_path):
-    older = released.command(commit=released.TENTH)
-    with club(command=older, ephemeral=False, data_dir=tmp_path / "ada") as (host, ada, friend, ben):
-        invitation = friend.create("other").invite()
-        for call, arguments, options in [
-            (ada.invite, (), {"approval": True}),
-            (host.node.join, (invitation,), {"greeting": "hello"}),
-            (ada.remove, (ben.person,), {"hide_messages": True}),
-            (ada.preview_remove, (ben.person,), {"hide_messages": True}),
-            (ada.history, (), {"with_hidden": True}),
-            (ada.unhide, (ben.person,), {}),
-            (ada.set_read_only, (ben.person,), {}),
-            (ada.set_admins_only, (), {}),
-            (ada.approve, (friend.id,), {}),
-            (ada.decline, (friend.id,), {}),
-        ]:
-            assert "older than this client" in str(refused(call, *arguments, **options))
-        assert [(one.state, one.approval) for one in ada.invitations()] == [("used", False)]
-        assert host.node.remembered() == [ada]
-        assert len(host.call("group.members", topic_id=ada.id)["people"]) == 2
-
-        assert [one.read_only for one in ada.people] == [False, False]
-        assert (ada.join_requests, ada.hidden, ada.admins_only, ada.awaits_approval) == ([], [], False, False)
-        host.node.join(invitation, greeting="").admitted()
-        ada.send("hello")
-        assert [one.hidden for one in ada.history(with_hidden=False).messages] == [False]
-        ada.invite(uses=2, approval=False)
-        warning = ada.remove(ben.person, hide_messages=False)
-        assert ("invitation" in warning, codes(warning)) == (True, ["unknown"])
-        host.node.account.create()
-        assert host.node.account.get().notes == []
-        made = host.node.backup(tmp_path / "backup")
-        assert made["notes"][0] == {"code": "unknown", "message": made["warnings"][0], "values": {}}

@@ -1,13 +1,10 @@
-"""The filter `muted` in the Python client, and in both clients with an older sidecar."""
+"""The filter `muted` in the Python client."""
 
-import json
 import os
-import subprocess
 
 import pytest
-from kukuri_client import Kukuri, Reaction, RpcError, TestNetwork
+from kukuri_client import Kukuri, Reaction, TestNetwork
 
-from peers import released
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = [pytest.mark.e2e, pytest.mark.long]
@@ -46,19 +43,3 @@ def test_what_a_muted_author_writes_is_hidden(options):
             quiet.get(0)
         with pytest.raises(TypeError, match="muted"):
             ada.history(muted=None)
-
-
-def test_an_older_sidecar_says_to_update_it(options):
-    older = released.command(commit=released.NINTH)
-    with Kukuri.open("muted-test", **options | {"command": older}) as node:
-        room, muted = node.join("older", history=True), [node.id]
-        for call in (
-            lambda: room.history(muted=muted),
-            lambda: room.unread(muted=muted),
-            lambda: room.messages(muted=muted).get(DEADLINE_S),
-            lambda: node.notifications(muted=muted).get(DEADLINE_S),
-        ):
-            with pytest.raises(RpcError, match="update it"):
-                call()
-    line = ["node", "--test-name-pattern=older sidecar", f"{ROOT}/packages/node/test/muted.test.mjs"]
-    subprocess.run(line, env=os.environ | {"KUKURI_TEST_OLDER": json.dumps(older)}, check=True)

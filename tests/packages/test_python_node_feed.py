@@ -9,11 +9,9 @@ import anyio
 import pytest
 from kukuri_client import RpcError, SidecarExit
 from kukuri_client.feed import Feed
-from kukuri_client.providers import OLDER
 
 from kits.python_nodes import CLIENTS, opened
 from kukuri_sidecar.rpc.feed import MAX_SUBSCRIPTIONS
-from peers import released
 from peers.sidecar import DEADLINE_S
 
 pytestmark = pytest.mark.e2e
@@ -218,17 +216,6 @@ def test_on_down_may_call_the_node_and_may_fail(client):
     with opened(client, on_down=blocking if client == "blocking" else waiting) as host:
         host.downs = answers
         assert all("uptime_ms" in host.kill() for _ in range(2))
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("client", CLIENTS)
-def test_an_older_sidecar_gets_the_provider_after_its_start_and_a_warning(client, other, caplog):
-    with opened(client, command=released.command(commit=released.SIXTH)) as host:
-        found = [f"{other.node.id}@127.0.0.1:1"]
-        host.do(host.node.provide, "both", resolve=lambda _: found, admission=lambda _: False)
-        host.kill()
-        assert resolve(host, other.node.id) == 1
-    assert OLDER in caplog.messages
 
 
 @pytest.mark.parametrize("client", CLIENTS)

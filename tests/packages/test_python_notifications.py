@@ -5,9 +5,8 @@ import time
 
 import anyio
 import pytest
-from kukuri_client import Kukuri, RpcError, TestNetwork, aio
+from kukuri_client import Kukuri, TestNetwork, aio
 
-from peers import released
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = [pytest.mark.e2e, pytest.mark.long]
@@ -134,13 +133,6 @@ async def test_a_room_counts_without_a_history_and_once_after_it_has_got_one(opt
         assert message.data == "kept"
         loop.close()
         assert [one async for one in loop] == []
-
-
-def test_a_sidecar_without_read_marks_ends_the_loop_with_the_reason(options):
-    with Kukuri.open("ada", **options | {"command": released.command(commit=released.SIXTH)}) as node:
-        node.create("old")
-        with pytest.raises(RpcError, match="older than this client"):
-            node.notifications().get(DEADLINE_S)
 
 
 def test_a_waking_device_waits_for_the_marks_of_each_channel(nodes):

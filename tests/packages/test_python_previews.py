@@ -1,18 +1,13 @@
-"""A preview changes nothing, in both Python clients; with an older sidecar also in Node."""
+"""A preview changes nothing, in both Python clients."""
 
-import json
-import os
 import queue
-import subprocess
 from contextlib import contextmanager
 
 import pytest
-from kukuri_client import RpcError
 
 from kits.listeners import heard, when
 from kits.python_nodes import CLIENTS, opened
-from peers import released
-from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT
+from peers.sidecar import DEADLINE_S, LOOPBACK
 
 pytestmark = pytest.mark.e2e
 
@@ -84,35 +79,3 @@ def test_a_preview_does_not_bring_back_a_topic_that_was_left():
         host.call("topic.leave", topic_id=room.id)
         assert room.preview_leave() is None
         assert host.call("topic.list")["topics"] == []
-
-
-@pytest.mark.long
-def test_an_older_sidecar_refuses_each_preview_and_nothing_leads_to_the_act(tmp_path):
-    older = released.command(commit=released.NINTH)
-    with club("blocking", tmp_path, command=older) as (host, ada, friend, ben):
-        account = host.node.account
-        account.create()
-        previews = [
-            (ada.preview_leave,),
-            (ada.preview_remove, ben.person),
-            (ada.preview_set_role, ben.person, "admin"),
-            (account.preview_remove, friend.id),
-            (account.preview_leave,),
-        ]
-        for preview in previews:
-            with pytest.raises(RpcError, match="older than previews") as refusal:
-                host.do(*preview)
-            assert (refusal.value.kind, refusal.value.details["path"]) == ("invalid_params", "dry_run")
-        crash(host, ada)
-        assert (roles_in(host, ada), account.get().standing) == (["member", "owner"], "active")
-        ada.send("still here")
-        assert ada.count() == 1
-
-
-@pytest.mark.long
-def test_node_and_pages_with_an_older_sidecar():
-    env = os.environ | {"KUKURI_TEST_OLDER": json.dumps(released.command(commit=released.NINTH))}
-    line = ["node", "--test", "--test-reporter=tap", "packages/node/test/previews.test.mjs"]
-    done = subprocess.run(line, cwd=ROOT, env=env, capture_output=True, encoding="utf-8")
-    assert done.returncode == 0, done.stdout
-    assert "ok 1 - an older sidecar" in done.stdout

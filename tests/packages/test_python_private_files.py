@@ -6,7 +6,6 @@ import os
 import pytest
 from kukuri_client import RpcError, TestNetwork, aio
 
-from peers import released
 from peers.sidecar import ROOT, command
 
 pytestmark = [pytest.mark.e2e, pytest.mark.long]
@@ -14,7 +13,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.long]
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
 
 
-def test_a_call_that_fails_leaves_no_file_and_the_last_release_adds_none():
+def test_a_call_that_fails_leaves_no_file():
     async def main(network):
         async with aio.Kukuri.open("private-files", network=network, command=command(), env=ENV) as node:
             room = await node.create("family")
@@ -25,12 +24,6 @@ def test_a_call_that_fails_leaves_no_file_and_the_last_release_adds_none():
             assert (await room.file_usage())["files"] == 0
             file = await room.share_private(room.person, b"secret", name="a.txt")
             assert (await room.fetch(file)).path.read_bytes() == b"secret"
-        older = [*released.command(commit=released.SIXTH)]
-        async with aio.Kukuri.open("private-files", network=network, command=older, env=ENV) as node:
-            room = await node.create("family")
-            with pytest.raises(RpcError, match="no private files: update it"):
-                await room.share_private(room.person, b"secret")
-            assert (await room.file_usage())["files"] == 0
 
     with TestNetwork(command(), env=ENV) as network:
         asyncio.run(main(network))

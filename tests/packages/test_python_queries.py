@@ -1,19 +1,14 @@
 """Filters, counts and private messages in both Python clients."""
 
-import json
-import os
-import subprocess
-
 import pytest
-from kukuri_client import Kukuri, RpcError, TestNetwork, aio
+from kukuri_client import Kukuri, TestNetwork, aio
 from kukuri_client.rooms.reader import MAX_UNREAD_BYTES
 
 from kits.listeners import heard
 from packages.test_python_groups import enter
 from packages.test_python_lasting_rooms import restart
 from packages.test_python_rooms import ENV
-from peers import released
-from peers.sidecar import DEADLINE_S, ROOT, command
+from peers.sidecar import DEADLINE_S, command
 
 pytestmark = [pytest.mark.e2e, pytest.mark.long]
 
@@ -80,20 +75,3 @@ def test_private_and_ordinary_messages_never_mix(options, tmp_path, caplog):
         for call in (ada.history, ada.messages, ada.count):
             with pytest.raises(TypeError, match="with_person"):
                 call(with_person=None)
-
-
-def test_an_older_sidecar_says_what_it_lacks(options):
-    older = released.command(commit=released.FIFTH)
-    with Kukuri.open("queries-test", **options | {"command": older}) as node:
-        room = node.create("test", index=["channel"])
-        for call in (
-            room.count,
-            lambda: room.history(where=DOGS),
-            lambda: take(room.messages(with_person=True)),
-            lambda: room.send_private(room.person, 1),
-        ):
-            with pytest.raises(RpcError, match="older than this client"):
-                call()
-        assert room.send(1).id == room.history().messages[0].id
-    line = ["node", "--test-name-pattern=older sidecar", f"{ROOT}/packages/node/test/queries.test.mjs"]
-    subprocess.run(line, env=os.environ | {"KUKURI_TEST_OLDER": json.dumps(older)}, check=True)

@@ -1,4 +1,4 @@
-"""A room's files in the Python client, at our sidecar and at the released one."""
+"""A room's files in the Python client."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -8,7 +8,6 @@ import pytest
 from kukuri_client import Kukuri, RpcError, TestNetwork
 
 from packages.test_python_rooms import ENV, listen
-from peers import released
 from peers.sidecar import DEADLINE_S, command
 
 pytestmark = pytest.mark.e2e
@@ -51,12 +50,11 @@ def test_share_copies_what_fits_and_tells_when_the_rest_is_lost(ours, tmp_path):
     assert (tmp_path / "small").exists()
 
 
-@pytest.mark.parametrize("sidecar", ["ours", pytest.param("released", marks=pytest.mark.long)])
-def test_fetch_waits_for_the_file_and_leave_removes_it(open_node, ours, tmp_path, sidecar):
-    node = open_node(**({} if sidecar == "ours" else {"command": released.command(commit=released.THIRD)}))
-    ada = ours.join(f"waiting {sidecar}", password="thorn")
+def test_fetch_waits_for_the_file_and_leave_removes_it(open_node, ours, tmp_path):
+    node = open_node()
+    ada = ours.join("waiting", password="thorn")
     ben = node.join(ada.invite())
-    file = ada.share(sidecar.encode(), name="rose.JPG")
+    file = ada.share(b"rose", name="rose.JPG")
     ours.call("blob.remove", hash=file["hash"])
     never = {**file, "ticket": ours.call("blob.add", data_b64="AA==")["ticket"]}
     ours.call("blob.remove", hash=next(iter(paths(ours))))
@@ -65,10 +63,10 @@ def test_fetch_waits_for_the_file_and_leave_removes_it(open_node, ours, tmp_path
         try:
             with pytest.raises(RpcError, match=r"nobody|no provider"):
                 ben.fetch(file)
-            ada.share(sidecar.encode())
-            assert waiting.result(2 * DEADLINE_S).bytes == sidecar.encode()
+            ada.share(b"rose")
+            assert waiting.result(2 * DEADLINE_S).bytes == b"rose"
             suffixes = [ben.fetch({**file, "name": name}).path.suffix for name in ("a.JPG", "a.svg", 7)]
-            assert suffixes == [".jpg" if sidecar == "ours" else ".data", ".data", ".data"]
+            assert suffixes == [".jpg", ".data", ".data"]
             (tmp_path / "mine").write_bytes(b"mine")
             assert ada.fetch(ben.share(tmp_path / "mine")).bytes == b"mine"
         finally:
@@ -108,11 +106,3 @@ def test_a_full_store_warns_or_refuses_and_files_are_freed(ours, tmp_path, caplo
         room.state.set("picture", room.add(bytes([version]) * 12_000))
     assert room.file_usage() == {"files": 2, "stored_bytes": 24_000, "mirrored_bytes": 0, "trash_bytes": 0}
     room.leave(remove_files=True)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("commit", [released.THIRD, released.FOURTH])
-def test_a_released_sidecar_joins_with_free_files(open_node, commit, caplog):
-    room = open_node(command=released.command(commit=commit)).join("old", history=True, free_files=True)
-    assert "frees no files" in caplog.text
-    assert room.remove_file(room.share(b"old")) == (commit == released.FOURTH)

@@ -1,6 +1,5 @@
 """A room's shared state in both Python clients, with real sidecars."""
 
-import json
 import subprocess
 import sys
 import threading
@@ -15,7 +14,6 @@ from kukuri_client.rooms.watch import View
 from packages.test_python_lasting_rooms import KEY, restart, settings
 from packages.test_python_loops import told
 from packages.test_python_rooms import ENV
-from peers import released
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = pytest.mark.e2e
@@ -209,27 +207,6 @@ async def test_the_async_client_shares_it_and_is_told_when_it_is_full(options):
             if not small.state.full:
                 await is_full.wait()
             assert (small.state.full, (await small.synced()).complete) == (True, False)
-
-
-@pytest.mark.long
-def test_a_released_sidecar_refuses_state_with_advice_and_serves_rooms_without(options):
-    older = options | {"command": released.command(commit=released.THIRD)}
-    with Kukuri.open("state-test", **older) as node:
-        room = node.join("older", history=True)
-        for call in (lambda: node.join("older", state=True), room.state.list, room.state.watch().get):
-            with pytest.raises(RpcError, match="older than shared state: update it"):
-                call()
-        assert room.send("x").state == "queued"
-    code = f"""import {{ rejects }} from "node:assert";
-        import {{ Kukuri }} from "{(ROOT / "packages/node/client.mjs").as_uri()}";
-        const node = await Kukuri.open({{ app: "state-test", ...JSON.parse(process.argv[1]) }});
-        const room = await node.join("older", {{ history: true }});
-        const calls = [node.join("older", {{ state: true }}), room.state.list(), room.state.watch().next()];
-        await Promise.all(calls.map((call) => rejects(call, /older than shared state: update it/)));
-        await room.send("x");
-        await node.close();"""
-    given = json.dumps({"command": older["command"], "network": {"config": older["network"].config}})
-    subprocess.run(["node", "--input-type=module", "-e", code, given], check=True, timeout=2 * DEADLINE_S)
 
 
 def test_a_view_waits_for_the_events_that_its_pages_have_overtaken_and_notices_a_missing_one():

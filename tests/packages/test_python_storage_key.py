@@ -9,7 +9,6 @@ import anyio
 import pytest
 from kukuri_client import Kukuri, RpcError, Sidecar, TestNetwork, aio
 
-from peers import released
 from peers.sidecar import ROOT, command
 
 pytestmark = pytest.mark.e2e
@@ -108,19 +107,6 @@ def test_a_locked_profile_is_not_tried_again(options, tmp_path: Path) -> None:
         with is_locked():
             kept.subscribe().get()
     assert (keys, pauses[1:]) == ([KEY], [float("inf")])
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("commit", [*released.COMMITS, released.SIXTH, released.SEVENTH, released.EIGHTH])
-def test_a_release_refuses_the_key_and_makes_no_plain_profile(commit: str, tmp_path: Path) -> None:
-    config = {"enable_dht": False, "enable_dns": False, "enable_local": False, "enable_pkarr": False}
-    config["net"] = {"bind_v4": "127.0.0.1:0", "bind_v6": None}
-    log = []
-    program = {"command": released.command(commit=commit), "log": log.append}
-    with pytest.raises(RpcError, match="storage_key_hex") as refused:
-        Kukuri.open("garden", config=config, data_dir=tmp_path, storage_key=KEY, **program).close()
-    assert KEY not in str([refused.value, refused.value.details, log])
-    assert not list(tmp_path.iterdir())
 
 
 def test_the_sidecar_takes_a_key_in_upper_case_and_names_a_locked_folder(options, tmp_path: Path) -> None:

@@ -1,10 +1,8 @@
 """`expose` and `forward` in both Python clients."""
 
-import json
 import os
 import signal
 import socket
-import subprocess
 import tempfile
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -12,9 +10,8 @@ from queue import Queue
 
 import anyio
 import pytest
-from kukuri_client import Caller, Kukuri, RpcError, TestNetwork, aio
+from kukuri_client import Caller, Kukuri, TestNetwork, aio
 
-from peers import released
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = pytest.mark.e2e
@@ -113,24 +110,6 @@ async def test_a_cancelled_task_leaves_nothing_exposed(options):
             kept = await room.expose("held", Path(folder, "web"))
         assert (held.closed, kept.closed, kept.port) == (True, False, None)
         assert [one["path"] for one in (await node.call("stream.list"))["streams"]] == [kept.path]
-
-
-@pytest.mark.long
-def test_both_clients_ask_to_update_an_older_sidecar(options):
-    older = released.command(commit=released.SIXTH)
-    with Kukuri.open("streams-test", **options | {"command": older}) as node:
-        room = node.join("roses", key=KEY)
-        with pytest.raises(RpcError, match="no streams: update it"):
-            room.expose("web", 1)
-    given = {"app": "streams-test", "ephemeral": True, "command": older, "config": options["network"].config}
-    code = f"""
-        import {{ Kukuri }} from "./client.mjs";
-        const node = await Kukuri.open({json.dumps(given)});
-        await (await node.join("roses", {{ key: "{KEY}" }})).forward("{KEY}", "web").catch(console.log);
-        await node.close();"""
-    line = ["node", "--input-type=module", "-e", code]
-    said = subprocess.check_output(line, cwd=ROOT / "packages/node", text=True, timeout=DEADLINE_S)
-    assert "no streams: update it" in said
 
 
 @pytest.mark.parametrize("case", ["ended", pytest.param("hanging", marks=pytest.mark.long)])

@@ -1,18 +1,15 @@
 """Edits, reactions, read marks and senders in both Python clients."""
 
-import json
 import os
 import queue
 import struct
-import subprocess
 import time
 
 import anyio
 import pytest
-from kukuri_client import Kukuri, Reaction, RpcError, TestNetwork, aio
+from kukuri_client import Kukuri, Reaction, TestNetwork, aio
 from kukuri_client.rooms.queries import MAX_VALUES
 
-from peers import released
 from peers.launcher import with_wrong_clock
 from peers.sidecar import DEADLINE_S, ROOT, command
 
@@ -112,25 +109,3 @@ def test_by_takes_any_number_of_values_and_no_missing_value_widens(node):
             wrong()
     with pytest.raises(ValueError, match="half of a character"):
         room.edit(post, {"text": "\ud83d"})
-
-
-def test_an_older_sidecar_says_to_update_it(options):
-    older = released.command(commit=released.SIXTH)
-    with Kukuri.open("timeline-test", **options | {"command": older}) as node:
-        room = node.join("older", history=True)
-        post = room.send({"n": 1}).id
-        for call in (
-            lambda: room.edit(post, {}),
-            lambda: room.react(post, "+"),
-            room.mark_read,
-            room.unread,
-            lambda: room.count(where={"n": 1}, by="n"),
-            lambda: room.history(from_=[]),
-            lambda: room.history(where={"n": {"contains": 1}}),
-            lambda: room.messages(folded=True).get(DEADLINE_S),
-        ):
-            with pytest.raises(RpcError, match="update it"):
-                call()
-        assert room.count() == 1
-    line = ["node", "--test-name-pattern=older sidecar", f"{ROOT}/packages/node/test/timeline.test.mjs"]
-    subprocess.run(line, env=os.environ | {"KUKURI_TEST_OLDER": json.dumps(older)}, check=True)

@@ -25,7 +25,7 @@ export interface CallOptions {
   signal?: AbortSignal;
 }
 
-export type PluginErrorKind = "closed" | "keychain_error" | "not_allowed" | "sidecar_ended" | "sidecar_missing" | "timeout";
+export type PluginErrorKind = "closed" | "keychain_error" | "not_allowed" | "sidecar_ended" | "sidecar_missing" | "sidecar_too_old" | "timeout";
 
 export declare class KukuriError extends Error {
   readonly kind: ErrorKind | PluginErrorKind;

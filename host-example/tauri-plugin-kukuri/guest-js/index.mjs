@@ -7,7 +7,6 @@
  */
 import { invoke } from "@tauri-apps/api/core";
 
-import { withNotes } from "./notes.mjs";
 import { pageClient } from "./page/client.mjs";
 import { socketLink, tauriLink } from "./page/port.mjs";
 import { checkOptions } from "./warnings.mjs";
@@ -35,6 +34,6 @@ export const Kukuri = {
   restore(path, options = {}) {
     refuseKey(options);
     checkOptions("Kukuri.restore", options, ["password", "newDevice"]);
-    return client.ask("restore", { path, password: options.password, newDevice: options.newDevice }).then(withNotes);
+    return client.ask("restore", { path, password: options.password, newDevice: options.newDevice });
   },
 };

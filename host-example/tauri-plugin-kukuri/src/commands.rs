@@ -22,7 +22,7 @@ const MAX_MORE: usize = 63;
 
 /// With `more`, the params of further calls that must keep their order, the result is a list of `Ok` and `Err`.
 #[command]
-#[allow(clippy::too_many_arguments)] // Released pages pass them side by side.
+#[allow(clippy::too_many_arguments)] // Pages pass them side by side.
 pub(crate) async fn call<R: Runtime>(
     kukuri: Managed<'_, Kukuri>,
     webview: Webview<R>,
@@ -130,8 +130,7 @@ async fn invite(kukuri: &Kukuri, scope: &Scope, limit: Duration, params: Value) 
     let require_for = |is_group| require(scope, if is_group { GROUP_INVITE } else { INVITE });
     match kukuri.call_within(limit, "group.members", json!({ "topic_id": params["topic_id"] })).await {
         Ok(_) => require_for(true)?,
-        // An older sidecar has no groups.
-        Err(error) if matches!(&*error.kind, "mode_mismatch" | "method_not_found") => require_for(false)?,
+        Err(error) if &*error.kind == "mode_mismatch" => require_for(false)?,
         Err(error) => return Err(error),
     }
     let answer = kukuri.call_within(limit, INVITE, params).await?;
@@ -154,7 +153,7 @@ fn needed_methods<'a>(method: &'a str, params: &Value) -> Vec<&'a str> {
 
 /// Begin a feed, or take over the one that an earlier load of the page had by this name; returns its id.
 /// Without a name it is a feed of `node.subscribe`, which ends with this load.
-/// With `with_warnings`, which released pages do not pass, the result is `{ feed, warnings }`.
+/// With `with_warnings`, the result is `{ feed, warnings }`.
 #[command]
 pub(crate) async fn subscribe<R: Runtime>(
     kukuri: Managed<'_, Kukuri>,

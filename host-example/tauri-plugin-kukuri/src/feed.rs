@@ -18,8 +18,6 @@ const QUEUED: usize = 4096;
 const CREDIT_BYTES: usize = 2 << 20;
 /// Credit that the sidecar holds at most. It is small because credit counts events, which can be large.
 const WINDOW: usize = 64;
-/// An older sidecar has no flow control: beyond this or `QUEUED`, the oldest events become one `lagged`.
-const QUEUED_BYTES: usize = 8 << 20;
 /// Bytes handed over at once, so that one page never parses much longer than a frame.
 const BATCH_BYTES: usize = 256 << 10;
 
@@ -32,7 +30,7 @@ pub struct Event {
 }
 
 impl Event {
-    fn header(&self) -> Header<'_> {
+    fn header(&self) -> Header {
         serde_json::from_str(self.event.get()).expect("it had a header when it came")
     }
 }
@@ -46,25 +44,9 @@ pub struct Position {
 
 /// What every event starts with.
 #[derive(Deserialize)]
-pub(crate) struct Header<'a> {
+pub(crate) struct Header {
     pub subscription: u64,
     seq: u64,
-    ts_ms: u64,
-    #[serde(rename = "type")]
-    kind: &'a str,
-    missed: Option<u64>,
-}
-
-/// Stands for events that were dropped; the first of them gives the numbers.
-#[derive(Serialize)]
-struct Lagged {
-    subscription: u64,
-    seq: u64,
-    ts_ms: u64,
-    #[serde(rename = "type")]
-    kind: &'static str,
-    topic_id: Option<()>,
-    missed: u64,
 }
 
 /// Sends `events.grant` for one subscription, without waiting.
@@ -85,9 +67,8 @@ pub struct Feed {
 struct Queue {
     events: VecDeque<Event>,
     bytes: usize,
-    lost: Option<(u64, Lagged)>,
     end: Option<Result<()>>,
-    /// None without flow control.
+    /// None until a process has accepted the subscription.
     grant: Option<Grant>,
     /// Granted, and not used yet.
     credit: usize,
@@ -147,23 +128,20 @@ impl Feed {
         queue.announce(run);
         queue.bytes += event.get().len();
         queue.events.push_back(Event { run, event: event.to_owned() });
-        while queue.grant.is_none() && (queue.events.len() > QUEUED || queue.bytes > QUEUED_BYTES) {
-            queue.drop_oldest();
-        }
         queue.credit = queue.credit.saturating_sub(1); // an exiting sidecar ignores credit
         queue.grant_credit();
         self.news.notify_one();
     }
 
-    /// The process `run` has accepted the subscription, with no credit yet or without flow control.
-    pub(crate) fn begin(&self, run: u64, grant: Option<Grant>) {
+    /// The process `run` has accepted the subscription, with no credit yet.
+    pub(crate) fn begin(&self, run: u64, grant: Grant) {
         let mut queue = self.queue.lock().unwrap();
         // This process replays its own events, but nobody else has those of dead ones.
         for event in take(&mut queue.inherited).into_iter().filter(|event| event.run != run) {
             queue.bytes += event.event.get().len();
             queue.events.push_back(event);
         }
-        (queue.grant, queue.credit) = (grant, 0);
+        (queue.grant, queue.credit) = (Some(grant), 0);
         queue.grant_credit();
         self.news.notify_one();
     }
@@ -215,9 +193,6 @@ impl Queue {
 
     fn take(&mut self) -> Vec<Event> {
         let mut taken = Vec::new();
-        if let Some((run, lagged)) = self.lost.take() {
-            taken.push(Event { run, event: to_raw_value(&lagged).expect("plain numbers") });
-        }
         let mut bytes = 0;
         while bytes < BATCH_BYTES
             && let Some(event) = self.events.pop_front()
@@ -240,24 +215,6 @@ impl Queue {
             grant(more);
         }
     }
-
-    fn drop_oldest(&mut self) {
-        let Some(oldest) = self.events.pop_front() else {
-            return;
-        };
-        self.bytes -= oldest.event.get().len();
-        let header = oldest.header();
-        let missed = if header.kind == "lagged" { header.missed.unwrap_or(0) } else { 1 };
-        let first = Lagged {
-            subscription: header.subscription,
-            seq: header.seq,
-            ts_ms: header.ts_ms,
-            kind: "lagged",
-            topic_id: None,
-            missed: 0,
-        };
-        self.lost.get_or_insert((oldest.run, first)).1.missed += missed;
-    }
 }
 
 #[cfg(test)]
@@ -268,17 +225,9 @@ mod tests {
 
     fn event(seq: usize, kind: &str, payload: usize) -> Box<RawValue> {
         let event = serde_json::json!({
-            "subscription": 1, "seq": seq, "ts_ms": 0, "type": kind, "missed": 7, "payload": "x".repeat(payload),
+            "subscription": 1, "seq": seq, "ts_ms": 0, "type": kind, "payload": "x".repeat(payload),
         });
         to_raw_value(&event).unwrap()
-    }
-
-    fn filled(count: usize, payload: usize) -> Queue {
-        let feed = Feed::new();
-        for seq in 1..=count {
-            feed.push(3, &event(seq, "topic.message", payload));
-        }
-        std::mem::take(&mut feed.queue.lock().unwrap())
     }
 
     fn told(queue: &mut Queue) -> Vec<Value> {
@@ -297,7 +246,7 @@ mod tests {
 
     fn with_credit(run: u64) -> Arc<Feed> {
         let feed = Feed::new();
-        feed.begin(run, Some(Box::new(drop)));
+        feed.begin(run, Box::new(drop));
         feed
     }
 
@@ -316,7 +265,7 @@ mod tests {
         for (bytes, credit) in [(CREDIT_BYTES - 1, WINDOW), (CREDIT_BYTES, 0), (CREDIT_BYTES + 1, 0)] {
             let feed = Feed::new();
             feed.push(3, &event(1, "peer.message", bytes - event(1, "peer.message", 0).get().len()));
-            feed.begin(4, Some(Box::new(drop)));
+            feed.begin(4, Box::new(drop));
             assert_eq!(feed.queue.lock().unwrap().credit, credit);
         }
     }
@@ -324,37 +273,7 @@ mod tests {
     #[test]
     fn what_was_sent_on_credit_is_never_dropped() {
         let feed = with_credit(3);
-        assert_eq!(offer(&feed, 3, QUEUED, 2 * QUEUED_BYTES / WINDOW), WINDOW);
+        assert_eq!(offer(&feed, 3, QUEUED, 8 * CREDIT_BYTES / WINDOW), WINDOW);
         assert_eq!(feed.queue.lock().unwrap().events.len(), WINDOW);
-    }
-
-    #[test]
-    fn the_oldest_events_of_a_full_queue_become_one_lagged() {
-        for (count, missed) in [(QUEUED - 1, 0), (QUEUED, 0), (QUEUED + 1, 1), (QUEUED + 2, 2)] {
-            let events = told(&mut filled(count, 0));
-            let lagged: Vec<_> = events.iter().filter(|event| event["type"] == "lagged").collect();
-            assert_eq!(lagged.len(), usize::from(missed > 0));
-            assert_eq!(lagged.iter().map(|event| event["missed"].as_u64().unwrap()).sum::<u64>(), missed);
-            assert_eq!(events.len() - lagged.len() + missed as usize, count);
-            assert_eq!(events[0]["seq"], 1);
-        }
-    }
-
-    #[test]
-    fn large_events_are_bounded_by_their_bytes() {
-        let mut queue = filled(12, 1 << 20);
-        assert!(queue.bytes <= QUEUED_BYTES && queue.events.len() == 7);
-        assert_eq!(told(&mut queue)[0]["missed"], 5);
-        assert_eq!(queue.bytes, 0);
-    }
-
-    #[test]
-    fn a_dropped_lagged_counts_what_it_stood_for() {
-        let feed = Feed::new();
-        feed.push(3, &event(1, "lagged", 0));
-        for seq in 8..8 + QUEUED {
-            feed.push(3, &event(seq, "topic.message", 0));
-        }
-        assert_eq!(told(&mut feed.queue.lock().unwrap())[0]["missed"], 7);
     }
 }

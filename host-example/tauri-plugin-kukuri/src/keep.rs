@@ -88,7 +88,6 @@ struct Subscribed {
 #[derive(Deserialize)]
 struct SubscribeResult {
     subscription: u64,
-    #[serde(default)] // An older sidecar has none.
     warnings: Vec<String>,
 }
 
@@ -398,25 +397,21 @@ impl Kukuri {
 impl Subscribed {
     /// Events of `params` go to the feed, from the first one.
     async fn follow(&self, process: &Process, params: Value) {
-        let mut result = self.ask(process, params.clone(), true).await;
-        if result.as_ref().is_err_and(|error| error.details["path"] == "credit") {
-            result = self.ask(process, params, false).await; // an older sidecar
-        }
-        match result {
+        match self.ask(process, params).await {
             Err(error) if error.kind != "sidecar_ended" => self.feed.end(Err(error)),
             _ => {} // the next process is followed, too
         }
     }
 
-    async fn ask(&self, process: &Process, mut params: Value, has_flow_control: bool) -> Result<()> {
-        if has_flow_control && (params.is_object() || params.is_null()) {
+    async fn ask(&self, process: &Process, mut params: Value) -> Result<()> {
+        if params.is_object() || params.is_null() {
             params["credit"] = json!(0); // the feed grants as much as it has room for
         }
         let (feed, at) = (self.feed.clone(), self.at.clone());
         let begin = move |process: &Process, result: &RawValue| {
             if let Ok(SubscribeResult { subscription, warnings }) = serde_json::from_str(result.get()) {
                 *feed.warnings.lock().unwrap() = warnings;
-                process.follow(subscription, feed, has_flow_control);
+                process.follow(subscription, feed);
                 *at.lock().unwrap() = Some((process.run, subscription));
             }
         };

@@ -154,14 +154,14 @@ impl Process {
         })
     }
 
-    /// Events of `subscription` go there from now on. With flow control, the feed grants credit for them.
-    pub fn follow(&self, subscription: u64, feed: Arc<Feed>, has_flow_control: bool) {
+    /// Events of `subscription` go there from now on. The feed grants credit for them.
+    pub fn follow(&self, subscription: u64, feed: Arc<Feed>) {
         let grants = self.grants.clone();
         let grant: Grant = Box::new(move |credit| {
             let params = serde_json::json!({ "subscription": subscription, "credit": credit });
             let _ = grants.send(line(None, "events.grant", params).expect("plain numbers")); // it may have died
         });
-        feed.begin(self.run, has_flow_control.then_some(grant));
+        feed.begin(self.run, grant);
         self.feeds.lock().unwrap().insert(subscription, feed);
     }
 

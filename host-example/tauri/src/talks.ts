@@ -10,7 +10,7 @@ import { Unread } from "./unread.ts";
 import { amend, conversation, FATES, filtersOf, forget, hear, hearNames, hearPrivate, type Message, messageOf, mute, type World } from "./world.ts";
 
 const KEY_BYTES = 32;
-/** `history: true` leaves a topic's limits as they are. `chat` and earlier versions of Kanoko use the default size of a message. */
+/** `history: true` leaves a topic's limits as they are. `chat` uses the default size of a message. */
 const SETTINGS = { history: true, freeFiles: true, params: { max_message_bytes: null } };
 /** The sidecar's defaults. Only limits that a join names can go down. */
 const ONE_DAY = { hours: 24, max_messages: 1000 };

@@ -205,7 +205,7 @@ export function forget(world: World, topic: string, id: string) {
   delete world.fates[id];
 }
 
-/** The other people in a topic, by one device each. A neighbour is here even if it is an earlier version, which does not say so. */
+/** The other people in a topic, by one device each. A neighbour is here even without presence, as a plain iroh peer has none. */
 export function othersIn({ members, groups }: World, topic: TopicInfo): string[] {
   const { topic_id, neighbors, standing } = topic;
   const keepers = keepersIn(topic);

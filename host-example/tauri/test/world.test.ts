@@ -58,9 +58,9 @@ test("messages stand by time, the oldest go", () => {
   assert.equal(world.messages[TOPIC]?.[0]?.id, "20");
 });
 
-test("members and neighbours of earlier versions are here, each once and with a name", () => {
+test("members and neighbours without presence are here, each once and with a name", () => {
   const world = emptyWorld();
   world.members[TOPIC] = ["near", "far"].map((id) => ({ id, state: { name: ` ${id}\n` }, own: false }));
-  assert.deepEqual(othersIn(world, { topic_id: TOPIC, neighbors: ["old", "near"] } as TopicInfo), ["old", "near", "far"]);
+  assert.deepEqual(othersIn(world, { topic_id: TOPIC, neighbors: ["plain", "near"] } as TopicInfo), ["plain", "near", "far"]);
   assert.equal(claimedNames(world).get("far"), "far");
 });

@@ -29,8 +29,7 @@ async function list(call, method, field, show) {
 
 /** Whether an id is that of the account's settings, which the inspector does not show. @param {Call} call @param {string} id */
 export async function isStore(call, id) {
-  const account = await call("account.get").catch((error) => (error.kind === "method_not_found" ? null : Promise.reject(error)));
-  return id === account?.store;
+  return id === (await call("account.get")).store;
 }
 
 /** @param {Row} topic */
@@ -41,8 +40,8 @@ const shownRoom = (topic) => ({
   hasState: Boolean(topic.shared_state),
 });
 
-/** An older sidecar has none of these. @param {Row} group */
-const moderationOf = ({ hidden = [], join_requests = [], ...group }) => ({
+/** @param {Row} group */
+const moderationOf = ({ hidden, join_requests, ...group }) => ({
   ...pick(group, "admins_only awaits_approval request join_requests_full"),
   hidden,
   join_requests: join_requests.map((/** @type {Row} */ one) => pick(one, "endpoint_id greeting")),

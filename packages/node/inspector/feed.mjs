@@ -7,7 +7,6 @@ import { mask, shownEvent } from "./filter.mjs";
 
 export const MAX_WAITING_BYTES = 1 << 20; // for each page
 const EVENTS_AHEAD = 256; // few, because each may be a large message
-const OLDER = "This sidecar is too old to show events without disturbing the app. Update kukuri-sidecar.";
 
 export class InspectorFeed {
   /** @type {Map<Page, Map<string, number>>} how many events of each profile a page has missed */
@@ -67,8 +66,7 @@ export class InspectorFeed {
         if (!isHidden.get(event.topic_id)) this.#tell(profile, event);
       }
     } catch (error) {
-      const { details, message } = Object(error);
-      watch.failure = details?.path === "passive" ? OLDER : mask(String(message));
+      watch.failure = mask(String(Object(error).message));
       this.update();
     }
   }

@@ -107,7 +107,7 @@ export class Session {
     const follow = method === "topic.follow" ? params : params.follow;
     if (typeof follow?.name === "string") follow.name = this.#prefix + follow.name;
     if (typeof params.cursor_prefix === "string") params.cursor_prefix = this.#prefix + params.cursor_prefix;
-    // The cursors of others count as unknown. The call is still made, as rooms tell an older sidecar by it.
+    // The cursors of others count as unknown.
     if (method === "topic.unfollow" && !this.#held.delete(`cursor ${params.cursor}`)) params.cursor = 2 ** 31 - 1;
     const result = await this.#node.call(method, params, { ...options, [HOLDER]: this });
     const { topic_id, owner, name } = params;

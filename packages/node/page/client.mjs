@@ -1,6 +1,7 @@
 /** A page's calls, events and rooms, on the commands that both the Tauri plugin and the bridge take. */
 import { tidyName } from "../names.mjs";
 import { eventFilter, Rooms } from "../rooms.mjs";
+import { refusalOf } from "../version.mjs";
 import { checkOptions } from "../warnings.mjs";
 import { beginFeed, pageFeeds } from "./feeds.mjs";
 
@@ -115,8 +116,10 @@ export function pageClient(link) {
   async function openRooms() {
     const ownId = async () => (await call("node.info")).endpoint_id;
     const info = await call("node.info");
+    const refusal = refusalOf(info.version);
+    if (refusal) throw new KukuriError("open", refusal);
     const { run } = await ask("state", { known: null });
-    const filter = await eventFilter(call, link().name);
+    const filter = eventFilter(link().name);
     const since = Date.now();
     const feed = await ask("subscribe", { name: "kukuri-rooms", filter });
     const mine = opened;
@@ -126,7 +129,6 @@ export function pageClient(link) {
       {
         call,
         tidyName,
-        types: filter.types,
         name: link().name,
         hasProfile: false, // Only the host knows.
         runOf: (/** @type {{ run: number }} */ event) => event.run,
@@ -144,7 +146,7 @@ export function pageClient(link) {
       },
       info.endpoint_id,
     );
-    Object.assign(rooms, { offline: info.working_offline ?? false });
+    Object.assign(rooms, { offline: info.working_offline });
     void (async () => {
       let last = run;
       for await (const state of states()) {

@@ -5,15 +5,15 @@ import { warn } from "../warnings.mjs";
 const DONE = Object.freeze({ value: undefined, done: true });
 
 /**
- * Begins a feed and shows the sidecar's warnings about its filter. An older host answers with the number alone.
+ * Begins a feed and shows the sidecar's warnings about its filter.
  * @param {(command: string, args: object) => Promise<any>} ask
  * @param {object} args
  * @returns {Promise<number>}
  */
 export async function beginFeed(ask, args) {
-  const answer = await ask("subscribe", { ...args, withWarnings: true });
-  for (const text of answer?.warnings ?? []) warn(text);
-  return answer?.feed ?? answer;
+  const { feed, warnings } = await ask("subscribe", { ...args, withWarnings: true });
+  for (const text of warnings) warn(text);
+  return feed;
 }
 
 /**

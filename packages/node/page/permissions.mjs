@@ -79,7 +79,7 @@ export class Permissions {
       () => true,
       (error) => {
         if (!this.#methods.has(GROUP_INVITE)) this.#require(INVITE);
-        if (error.kind !== "mode_mismatch" && error.kind !== "method_not_found") throw error;
+        if (error.kind !== "mode_mismatch") throw error;
       },
     );
     this.#require(isGroup ? GROUP_INVITE : INVITE);

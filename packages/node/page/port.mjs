@@ -89,7 +89,7 @@ export function tauriLink(invoke) {
     invoke(command, args, signal) {
       if (!signal) return isWrite(command, args) ? write(args) : invoke(`plugin:kukuri|${command}`, args ?? {});
       const id = Math.floor(Math.random() * Number.MAX_SAFE_INTEGER); // A counter would repeat after a reload.
-      const cancel = () => void invoke("plugin:kukuri|cancel", { id }).catch(() => {}); // An older plugin lets the call run.
+      const cancel = () => void invoke("plugin:kukuri|cancel", { id }).catch(() => {}); // The caller has its error already.
       signal.addEventListener("abort", cancel);
       return invoke(`plugin:kukuri|${command}`, { ...args, id }).finally(() => signal.removeEventListener("abort", cancel));
     },

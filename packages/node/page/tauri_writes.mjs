@@ -12,18 +12,14 @@ export const isWrite = (command, args) => command === "call" && ["state.set", "s
 export function orderedWrites(call) {
   /** @type {Map<unknown, Write[]>} */
   const lines = new Map();
-  let most = MAX_MORE;
 
   /** @param {Write[]} line @returns {Promise<{ Ok?: unknown, Err?: unknown }[]>} the answers to its first writes */
   async function send(line) {
     const { method, params } = line[0];
     const more = [];
-    for (let at = 1; at <= most && line[at]?.method === method; at++) more.push(line[at].params);
+    for (let at = 1; at <= MAX_MORE && line[at]?.method === method; at++) more.push(line[at].params);
     if (more.length === 0) return [{ Ok: await call({ method, params }) }];
-    const answer = await call({ method, params, more });
-    if (Array.isArray(answer)) return answer;
-    most = 0; // An older plugin ignores `more`.
-    return [{ Ok: answer }];
+    return await call({ method, params, more });
   }
 
   /** @param {unknown} topic @param {Write[]} line */

@@ -34,6 +34,7 @@ const BY_KIND = {
   shutting_down: STOPPED,
   sidecar_ended: STOPPED,
   sidecar_missing: "A part of the app is missing. Please install it again.",
+  sidecar_too_old: "A part of the app is out of date. Please install it again.",
   source_changed: "The file has changed, and has to be shared again.",
   storage_error: "Your data cannot be read or saved. Check that the disk has space.",
   timeout: SLOW,

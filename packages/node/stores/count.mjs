@@ -3,7 +3,6 @@
  * share one listener and are asked for together. Only the sidecar counts.
  */
 import { FROM_NOW, ON_INVALID, onInside, STORED } from "../inside.mjs";
-import { isUnknown } from "../older.mjs";
 import { isBytes } from "../payload.mjs";
 import { patiently, pause, reuse } from "./core.mjs";
 
@@ -41,7 +40,6 @@ export class Counts {
   /** The counts with `by` that differ only in its values. @type {Map<string, Set<Count>>} */
   #families = new Map();
   #isCounting = false;
-  #hasBy = true; // A sidecar of 0.4.0 lacks it.
   #running = new AbortController();
 
   /** @param {Count["run"]} run @param {Room} room @param {Options} options */
@@ -143,7 +141,7 @@ export class Counts {
 
   /** Groups the counts by the field that needs the fewest calls. @param {Count[]} counts @returns {{ counts: Count[], options?: Options & { by: string } }[]} */
   #groups(counts) {
-    const ways = (this.#hasBy && counts[0].options.by === undefined ? counts[0].texts : []).map(([by]) => {
+    const ways = (counts[0].options.by === undefined ? counts[0].texts : []).map(([by]) => {
       const groups = new Map();
       for (const count of counts) {
         const { where, unread } = count.options;
@@ -166,8 +164,7 @@ export class Counts {
     try {
       const numbers = await patiently(signal, () => this.#room.count({ ...options, where: { ...options.where, [by]: values }, signal }));
       counts.forEach(({ run }, at) => run.set({ data: numbers[values[at]] }));
-    } catch (error) {
-      if (isUnknown(error, "by")) this.#hasBy = false;
+    } catch {
       await inTurns(counts, (count) => this.#countOne(count)); // One wrong value must not fail the others.
     }
   }

@@ -118,30 +118,6 @@ test("events that stand in the same chunk as the answer to subscribe are not los
   assert.deepEqual([(await events.next()).value.seq, (await events.next()).value.seq], [1, 2]);
 });
 
-test("above the high-water mark the oldest are dropped and counted exactly", async (t) => {
-  const sidecar = start(t);
-  const events = await sidecar.subscribe({}, { highWaterMark: 10 });
-  await sidecar.call("flood", { subscription: 5, from: 3, count: 998 });
-  const got = [];
-  for await (const event of events) {
-    got.push(event);
-    if (event.seq === 1000) break;
-  }
-  const [lagged, ...rest] = got;
-  assert.deepEqual(lagged, {
-    subscription: 5,
-    seq: 1,
-    ts_ms: 1,
-    type: "lagged",
-    topic_id: null,
-    missed: 990,
-  });
-  assert.deepEqual(
-    rest.map((event) => event.seq),
-    [991, 992, 993, 994, 995, 996, 997, 998, 999, 1000],
-  );
-});
-
 test("break unsubscribes, and waiting readers are told the end", async (t) => {
   const sidecar = start(t);
   const events = await sidecar.subscribe();

@@ -8,8 +8,6 @@ import { Kukuri, TestNetwork } from "../client.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
-// tests/packages/test_node_room_files.py names the released sidecar here.
-const other = JSON.parse(process.env.KUKURI_TEST_OTHER_SIDECAR ?? "null") ?? command;
 const network = await TestNetwork.start({ command, env });
 const folder = await mkdtemp(join(tmpdir(), "files-"));
 const ours = await Kukuri.open({ app: "files-test", network, command, env });
@@ -38,7 +36,7 @@ test("share copies what fits, and tells when the rest is lost", LIMIT, async () 
 });
 
 test("fetch waits for the file, and leave removes it", LIMIT, async (t) => {
-  const node = await Kukuri.open({ app: "files-test", network, command: other, env });
+  const node = await Kukuri.open({ app: "files-test", network, command, env });
   t.after(() => node.close());
   const ada = await ours.join("waiting", { password: "thorn" });
   const ben = await node.join(await ada.invite());
@@ -52,7 +50,7 @@ test("fetch waits for the file, and leave removes it", LIMIT, async (t) => {
   await ada.share(new Uint8Array([1]));
   assert.deepEqual((await waiting).bytes, new Uint8Array([1]));
   assert.deepEqual((await ada.fetch(await share(ben, "mine", 3))).bytes, new Uint8Array(3));
-  assert.match((await waiting).path, other === command ? /\.jpg$/ : /\.data$/);
+  assert.match((await waiting).path, /\.jpg$/);
   for (const name of ["a.svg", 7]) assert.match((await ben.fetch({ ...file, name })).path, /\.data$/);
   abort.abort();
   await aborted;
@@ -103,7 +101,7 @@ test("a full store warns or refuses, and files are freed", LIMIT, async (t) => {
 });
 
 test("any sidecar joins with freeFiles", LIMIT, async (t) => {
-  const node = await Kukuri.open({ app: "files-test", network, command: other, env });
+  const node = await Kukuri.open({ app: "files-test", network, command, env });
   t.after(() => node.close());
   const room = await node.join("freed anywhere", { history: true, freeFiles: true });
   const file = await room.share(new Uint8Array(3));

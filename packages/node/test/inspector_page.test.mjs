@@ -193,19 +193,6 @@ test("a peer behind a relay is drawn as relayed", LIMIT, async (t) => {
   await page.locator("#peers tr", { hasText: /connected.*relayed/ }).waitFor();
 });
 
-test("a released sidecar is shown without events, and the page is told why", LIMIT, async (t) => {
-  const code = "import json; from peers import released; print(json.dumps(released.command(commit=released.SIXTH)))";
-  const command = JSON.parse(execFileSync(python, ["-c", code], { cwd: join(REPOSITORY, "tests"), env: OPTIONS.env }));
-  const old = await startPlugin({ command });
-  t.after(old.close);
-  const node = await old.nodeOf();
-  const page = await watch(t, old.url);
-  await until(() => page.lines.at(-1)?.profiles[0].failure);
-  assert.match(page.lines.at(-1).profiles[0].failure, /too old/);
-  assert.equal((await node.call("metrics.get")).limits.subscriptions.used, 1);
-  assert.equal((await ask(old.url, "overview", { profile: "default" })).endpoint_id, node.id);
-});
-
 test("the inspector does not keep a process alive", LIMIT, () => {
   const code = `import { inspect } from "${new URL("../inspector/server.mjs", import.meta.url)}"; await inspect("garden", new Map());`;
   execFileSync(process.execPath, ["--input-type=module", "-e", code], { timeout: 60_000 });

@@ -90,7 +90,7 @@ function deferred() {
   return { promise: new Promise((done) => (resolve = done)), resolve };
 }
 
-test("a call does not overtake a subscription at a sidecar without flow control", async (t) => {
+test("a call does not overtake a subscription", async (t) => {
   const fake = fileURLToPath(new URL("../testing/fake_sidecar.mjs", import.meta.url));
   const sidecar = Sidecar.keep(() => {}, { command: [process.execPath, fake] });
   t.after(() => sidecar.close());

@@ -40,16 +40,3 @@ test("what a muted author writes reaches no page, store or notification", LIMIT,
   await Promise.all([quiet.return(), all.return()]);
   assert.ok((await first).done);
 });
-
-test("an older sidecar says to update it", { ...LIMIT, skip: !env.KUKURI_TEST_OLDER && "run by test_python_muted.py" }, async (t) => {
-  const node = await open(t, { command: JSON.parse(env.KUKURI_TEST_OLDER) });
-  const room = await node.join("older", { history: true });
-  const filters = { muted: [node.id] };
-  for (const read of [() => room.history(filters), () => room.count(filters), () => room.messages(filters).next(), () => node.notifications(filters).next()]) {
-    await assert.rejects(read, /update it/);
-  }
-  const store = messagesStore(room, filters);
-  t.after(store.subscribe(() => {}));
-  await until(() => store.getSnapshot().error);
-  assert.match(store.getSnapshot().error.message, /update it/);
-});

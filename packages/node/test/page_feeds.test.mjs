@@ -105,7 +105,7 @@ test("a page is warned of a type that matches no event", LIMIT, async (t) => {
   await (await client.open()).subscribe(filter);
   await client.subscribe(filter);
   assert.deepEqual(warn.mock.calls.map(({ arguments: [text] }) => /did you mean 'topic.message'/.test(text)), [true, true]);
-  assert.equal(typeof (await link.invoke("subscribe", { filter })), "number", "as an older page expects");
+  assert.equal(typeof (await link.invoke("subscribe", { filter })), "number");
 });
 
 test("a provider stays while a window or the host holds its name", LIMIT, async () => {

@@ -1,4 +1,4 @@
-/** A preview changes nothing, in Node and in a page. tests/packages/test_python_previews.py runs the last two tests with 0.7.0. */
+/** A preview changes nothing, in Node and in a page. */
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -16,10 +16,9 @@ import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const REFUSED = { kind: "not_allowed" };
-const OLDER = JSON.parse(process.env.KUKURI_TEST_OLDER ?? "null");
 const folder = await mkdtemp(join(tmpdir(), "previews-"));
-const open = (name, program = command) => Kukuri.open({ app: "test", dataDir: join(folder, name), config, command: program, env, firstPauseMs: 10 });
-const [host, friend] = await Promise.all([open("host", OLDER ?? command), open("friend")]);
+const open = (name) => Kukuri.open({ app: "test", dataDir: join(folder, name), config, command, env, firstPauseMs: 10 });
+const [host, friend] = await Promise.all([open("host"), open("friend")]);
 after(() => Promise.all([host.close(), friend.close()]).then(() => rm(folder, { recursive: true })));
 
 function page(t, ...permissions) {
@@ -48,116 +47,74 @@ async function club() {
   return [ada, ben];
 }
 
-if (!OLDER) {
-  test("previews give the notes of the acts, and every window keeps its room", LIMIT, async (t) => {
-    const [ada, ben] = await club();
-    const shown = await roomOf(await page(t, "talk", "group.remove", "group.set_role"), ada);
-    const loops = [ada, shown].map((room) => room.messages());
-    const preview = async (room) => [await room.previewLeave(), await room.previewRemove(ben.person), await room.previewSetRole(ben.person, "member")];
-    const [leaving, removing, demoting] = await preview(shown);
-    assert.match(leaving.note, /owner/);
-    for (const { note } of [removing, demoting]) assert.match(note, /invitation/);
-    assert.deepEqual(await preview(ada), [leaving, removing, demoting]);
-    assert.deepEqual([ada.note, shown.note], [null, null]);
-    await assert.rejects(ada.previewRemove(ben.person, { device: true }), /previewRemove takes/);
+test("previews give the notes of the acts, and every window keeps its room", LIMIT, async (t) => {
+  const [ada, ben] = await club();
+  const shown = await roomOf(await page(t, "talk", "group.remove", "group.set_role"), ada);
+  const loops = [ada, shown].map((room) => room.messages());
+  const preview = async (room) => [await room.previewLeave(), await room.previewRemove(ben.person), await room.previewSetRole(ben.person, "member")];
+  const [leaving, removing, demoting] = await preview(shown);
+  assert.match(leaving.note, /owner/);
+  for (const { note } of [removing, demoting]) assert.match(note, /invitation/);
+  assert.deepEqual(await preview(ada), [leaving, removing, demoting]);
+  assert.deepEqual([ada.note, shown.note], [null, null]);
+  await assert.rejects(ada.previewRemove(ben.person, { device: true }), /previewRemove takes/);
 
-    await ben.send("still here");
-    for (const loop of loops) assert.equal((await loop.next()).value.data, "still here");
-    assert.deepEqual(await shown.setRole(ben.person, "admin"), { note: null, notes: [] });
-    assert.deepEqual(await shown.setRole(ben.person, "member"), demoting);
+  await ben.send("still here");
+  for (const loop of loops) assert.equal((await loop.next()).value.data, "still here");
+  assert.deepEqual(await shown.setRole(ben.person, "admin"), { note: null, notes: [] });
+  assert.deepEqual(await shown.setRole(ben.person, "member"), demoting);
 
-    await preview(ada);
-    await crash(ada);
-    assert.deepEqual([await rolesIn(ada), await ada.count(), await shown.count()], [["member", "owner"], 1, 1]);
-    assert.match((await ada.leave()).note, /admin/);
-    assert.deepEqual(await ada.leave(), { note: null, notes: [] });
-    await assert.rejects(ada.previewLeave(), /was left/);
-  });
+  await preview(ada);
+  await crash(ada);
+  assert.deepEqual([await rolesIn(ada), await ada.count(), await shown.count()], [["member", "owner"], 1, 1]);
+  assert.match((await ada.leave()).note, /admin/);
+  assert.deepEqual(await ada.leave(), { note: null, notes: [] });
+  await assert.rejects(ada.previewLeave(), /was left/);
+});
 
-  test("a preview of leaving counts a write that is still on its way", LIMIT, async () => {
-    const room = await host.join("late write", { history: "forever" });
-    assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
-    room.waitUntil(sleep(100).then(() => room.send("late")));
-    assert.match((await room.previewLeave()).note, /\w/);
-    await room.leave();
-  });
+test("a preview of leaving counts a write that is still on its way", LIMIT, async () => {
+  const room = await host.join("late write", { history: "forever" });
+  assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
+  room.waitUntil(sleep(100).then(() => room.send("late")));
+  assert.match((await room.previewLeave()).note, /\w/);
+  await room.leave();
+});
 
-  test("a preview does not bring back a room that another window has left", LIMIT, async () => {
-    const room = await host.join("plain");
-    assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
-    await host.call("topic.leave", { topic_id: room.id });
-    assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
-    assert.deepEqual((await host.call("topic.list", { topic_ids: [room.id] })).topics, []);
-    await room.leave();
-  });
+test("a preview does not bring back a room that another window has left", LIMIT, async () => {
+  const room = await host.join("plain");
+  assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
+  await host.call("topic.leave", { topic_id: room.id });
+  assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
+  assert.deepEqual((await host.call("topic.list", { topic_ids: [room.id] })).topics, []);
+  await room.leave();
+});
 
-  test("a dry run needs the permission of the act, and a misspelt one is refused", LIMIT, async (t) => {
-    const { id: topic_id, person: endpoint_id } = await host.create("guarded");
-    const reader = await page(t);
-    for (const method of ["topic.leave", "group.remove", "group.set_role", "account.remove", "account.leave"]) {
-      await assert.rejects(reader.call(method, { topic_id, endpoint_id, dry_run: true }), REFUSED);
-    }
-    const window = await page(t, "talk", "group.remove", "group.set_role");
-    await assert.rejects(window.call("group.export", { topic_id }), REFUSED);
-    await assert.rejects(window.call("topic.leave", { topic_id, remove_blobs: true, dry_run: true }), REFUSED);
-    for (const wrong of [{ dryRun: true }, { "dry-run": true }, { dry_run: "true" }, { dry_run: 1 }]) {
-      await assert.rejects(window.call("topic.leave", { topic_id, ...wrong }), { kind: "invalid_params" });
-    }
-    assert.deepEqual(await rolesIn({ id: topic_id }), ["owner"]);
-    // A null counts as left out, so this is the act.
-    await assert.rejects(reader.call("topic.leave", { topic_id, dry_run: null }), REFUSED);
-    assert.equal((await window.call("topic.leave", { topic_id, dry_run: null })).state, "left");
-  });
+test("a dry run needs the permission of the act, and a misspelt one is refused", LIMIT, async (t) => {
+  const { id: topic_id, person: endpoint_id } = await host.create("guarded");
+  const reader = await page(t);
+  for (const method of ["topic.leave", "group.remove", "group.set_role", "account.remove", "account.leave"]) {
+    await assert.rejects(reader.call(method, { topic_id, endpoint_id, dry_run: true }), REFUSED);
+  }
+  const window = await page(t, "talk", "group.remove", "group.set_role");
+  await assert.rejects(window.call("group.export", { topic_id }), REFUSED);
+  await assert.rejects(window.call("topic.leave", { topic_id, remove_blobs: true, dry_run: true }), REFUSED);
+  for (const wrong of [{ dryRun: true }, { "dry-run": true }, { dry_run: "true" }, { dry_run: 1 }]) {
+    await assert.rejects(window.call("topic.leave", { topic_id, ...wrong }), { kind: "invalid_params" });
+  }
+  assert.deepEqual(await rolesIn({ id: topic_id }), ["owner"]);
+  // A null counts as left out, so this is the act.
+  await assert.rejects(reader.call("topic.leave", { topic_id, dry_run: null }), REFUSED);
+  assert.equal((await window.call("topic.leave", { topic_id, dry_run: null })).state, "left");
+});
 
-  test("the account keeps its devices through previews", LIMIT, async (t) => {
-    await host.account.create();
-    await friend.account.join(await host.account.link());
-    const standings = async () => (await host.account.get()).devices.map(({ standing }) => standing).join();
-    await until(async () => (await standings()) === "active,active");
-    const actions = accountStore(await page(t, "account")).getSnapshot();
-    const removal = await actions.previewRemove(friend.id);
-    assert.deepEqual(Object.keys(await actions.previewLeave()), ["note", "notes"]);
-    assert.equal(await standings(), "active,active");
-    assert.deepEqual(Object.keys(removal).sort(), Object.keys(await host.account.remove(friend.id)).sort());
-  });
-} else {
-  test("an older sidecar refuses each tool of moderation, and its warnings come as notes", LIMIT, async () => {
-    const [ada, ben] = await club();
-    const calls = [
-      () => ada.invite({ approval: true }),
-      () => ada.remove(ben.person, { hideMessages: true }),
-      () => ada.unhide(ben.person),
-      () => ada.setReadOnly(ben.person),
-      () => ada.setAdminsOnly(),
-      () => ada.approve(friend.id),
-      () => ada.decline([friend.id]),
-      () => ada.history({ withHidden: true }),
-      () => host.join("greeted", { greeting: "hello" }),
-    ];
-    const invitations = (await ada.invitations()).length;
-    for (const call of calls) await assert.rejects(call, /older than/);
-    assert.deepEqual([await rolesIn(ada), (await ada.invitations()).length], [["admin", "owner"], invitations]);
-    assert.deepEqual([ada.joinRequests, ada.hidden, ada.ruling, ada.people[0].readOnly], [[], [], null, false]);
-    await (await host.join("asked", { askAnyway: true, invitationOnly: false })).leave();
-    const { note, notes } = await host.join("weak", { key: "0".repeat(64) });
-    assert.deepEqual(notes, [{ code: "unknown", message: note, values: {} }]);
-    await ada.leave();
-  });
-
-  test("an older sidecar refuses each preview, and nothing leads to the act", LIMIT, async (t) => {
-    const [ada, ben] = await club();
-    await host.account.create();
-    const window = await page(t, "talk", "groups", "account");
-    const shown = await roomOf(window, ada);
-    for (const meanwhile of [() => crash(ada), () => {}]) {
-      for (const [{ account }, room] of [[host, ada], [window, shown]]) {
-        const previews = [room.previewLeave(), room.previewRemove(ben.person), room.previewSetRole(ben.person, "member"), account.previewRemove(friend.id), account.previewLeave()];
-        await Promise.all(previews.map((one) => assert.rejects(one, { kind: "invalid_params", message: /older than previews/ })));
-      }
-      await meanwhile();
-      assert.deepEqual([await rolesIn(ada), (await host.account.get()).standing], [["admin", "owner"], "active"]);
-    }
-    await ada.send("still here");
-    assert.equal(await ada.count(), 1);
-  });
-}
+test("the account keeps its devices through previews", LIMIT, async (t) => {
+  await host.account.create();
+  await friend.account.join(await host.account.link());
+  const standings = async () => (await host.account.get()).devices.map(({ standing }) => standing).join();
+  await until(async () => (await standings()) === "active,active");
+  const actions = accountStore(await page(t, "account")).getSnapshot();
+  const removal = await actions.previewRemove(friend.id);
+  assert.deepEqual(Object.keys(await actions.previewLeave()), ["note", "notes"]);
+  assert.equal(await standings(), "active,active");
+  assert.deepEqual(Object.keys(removal).sort(), Object.keys(await host.account.remove(friend.id)).sort());
+});

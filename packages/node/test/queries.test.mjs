@@ -211,14 +211,3 @@ test("hooks keep their stores for equal options, count a burst once, and cancel 
   await eventually(() => element.textContent, "20 20");
   assert.equal(loops.mock.callCount(), 2);
 });
-
-test("an older sidecar says what it lacks", { ...LIMIT, skip: !env.KUKURI_TEST_OLDER && "run by test_python_queries.py" }, async (t) => {
-  const node = await open("older", { command: JSON.parse(env.KUKURI_TEST_OLDER) });
-  t.after(() => node.close());
-  const room = await node.create("test", { index: ["channel"] });
-  const list = watch(t, messagesStore(room));
-  const { id } = await room.send(dog(1));
-  const calls = [() => room.history(DOGS), () => room.history({ around: id }), () => room.count(), () => room.messages({ withPerson: true }).next(), () => room.sendPrivate(room.person, 1)];
-  for (const call of calls) await assert.rejects(call, /older than this client/);
-  await eventually(() => numbers(list().data), [1]);
-});

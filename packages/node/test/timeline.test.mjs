@@ -353,17 +353,3 @@ test("a name in a public room stays current, and other options for the list of r
   roomsStore(adaNode, { names: true });
   assert.match(warned.mock.calls[0].arguments[0], /pass the same everywhere/);
 });
-
-test("an older sidecar says to update it, and still counts", { ...LIMIT, skip: !env.KUKURI_TEST_OLDER && "run by test_python_timeline.py" }, async (t) => {
-  const node = await open({ ephemeral: true, command: JSON.parse(env.KUKURI_TEST_OLDER) });
-  t.after(() => node.close());
-  const room = await node.join("older", { history: true, schema: { messages: z.any() } });
-  const { id } = await room.send({ n: "a" });
-  const filters = [FOLDED, { unread: "" }, { from: [] }, { notFrom: [] }, { where: { n: { contains: 1 } } }];
-  const calls = [["edit", id, {}], ["react", id, "+"], ["markRead"], ["unread"], ["count", { where: { n: "a" }, by: "n" }], ...filters.map((one) => ["history", one])];
-  for (const [method, ...args] of calls) await assert.rejects(room[method](...args), /older than this client.*update it/);
-  await assert.rejects(room.messages(FOLDED).next(), /update it/);
-  const stores = ["a", "b"].map((n) => countStore(room, { where: { n } }));
-  for (const store of stores) t.after(store.subscribe(() => {}));
-  await eventually(() => stores.map((store) => store.getSnapshot().data), [1, 0]);
-});

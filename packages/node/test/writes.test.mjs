@@ -76,22 +76,20 @@ test("a page's sets and deletions keep their order through the bridge", LIMIT, a
   assert.deepEqual(await heard, values);
 });
 
-for (const isOlder of [false, true]) {
-  test(`the order holds where Tauri's commands overtake each other${isOlder ? ", with an older plugin" : ""}`, LIMIT, async () => {
-    const room = await node.join(`tauri ${isOlder}`, { state: true });
-    const count = MAX_MORE + 2;
-    let commands = 0;
-    const link = tauriLink(async (_, { method, params, more }) => {
-      if (++commands % 2) await sleep(3);
-      if (isOlder || !more) return await node.call(method, params);
-      return await Promise.all([params, ...more].map((one) => node.call(method, one).then((Ok) => ({ Ok }), (Err) => ({ Err }))));
-    });
-    const heard = heardUntil(room, count - 1);
-    const writes = range(count).map((at) => link.invoke("call", { method: "state.set", params: { topic_id: room.id, ...entry(at), ...(at === 0 && { key: "" }) } }));
-    assert.deepEqual(await kinds(writes), range(count).map((at) => (at ? "ok" : "invalid_params")));
-    assert.deepEqual([await heard, commands], [range(count).slice(1), isOlder ? count : 2]);
+test("the order holds where Tauri's commands overtake each other", LIMIT, async () => {
+  const room = await node.join("tauri", { state: true });
+  const count = MAX_MORE + 2;
+  let commands = 0;
+  const link = tauriLink(async (_, { method, params, more }) => {
+    if (++commands % 2) await sleep(3);
+    if (!more) return await node.call(method, params);
+    return await Promise.all([params, ...more].map((one) => node.call(method, one).then((Ok) => ({ Ok }), (Err) => ({ Err }))));
   });
-}
+  const heard = heardUntil(room, count - 1);
+  const writes = range(count).map((at) => link.invoke("call", { method: "state.set", params: { topic_id: room.id, ...entry(at), ...(at === 0 && { key: "" }) } }));
+  assert.deepEqual(await kinds(writes), range(count).map((at) => (at ? "ok" : "invalid_params")));
+  assert.deepEqual([await heard, commands], [range(count).slice(1), 2]);
+});
 
 test("a frozen watch cannot be edited, and freezes nothing of other readers", LIMIT, async () => {
   const { state } = await node.join("frozen", { state: true });

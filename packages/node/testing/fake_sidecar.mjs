@@ -47,10 +47,6 @@ const methods = {
     setTimeout(() => process.stdin.resume(), ms);
     return true;
   },
-  flood: ({ subscription, from, count }) => {
-    for (let seq = from; seq < from + count; seq++) say(event(subscription, seq));
-    return true;
-  },
   child: () => spawn(process.execPath, ["-e", "setInterval(() => {}, 1000)"], { stdio: "inherit" }).pid,
   "events.unsubscribe": ({ subscription }) => ({ last_seq: subscription, missed: 0 }),
 };
@@ -58,15 +54,13 @@ const methods = {
 async function answer({ id, method, params }) {
   if (method === "$/cancelRequest") {
     cancelled.push(params.id);
-  } else if (method === "events.subscribe" && "credit" in params) {
-    // Like a sidecar from before flow control.
-    const data = { kind: "invalid_params", retryable: false, details: { path: "credit", reason: "unknown field" } };
-    say({ id, error: { code: -32602, message: "credit: unknown field", data } });
   } else if (method === "events.subscribe") {
     isSubscribed = true;
     // The answer and the first events in one write.
     const lines = [{ id, result: { subscription: 5 } }, event(5, 1), event(5, 2)];
     process.stdout.write(lines.map((line) => `${JSON.stringify({ jsonrpc: "2.0", ...line })}\n`).join(""));
+  } else if (method === "events.grant") {
+    // It sends two events, whatever the credit.
   } else if (method === "shutdown") {
     if (stubborn) return;
     say({ id, result: { graceful: true } });

@@ -30,7 +30,7 @@ export async function loadPage(folder, sidecar, label, called = new Set()) {
         },
       ),
     state: ({ known }) => (known ? new Promise(() => {}) : { phase: "running", run: 1 }),
-    subscribe: ({ filter }) => void (events = sidecar.subscribe(filter)),
+    subscribe: ({ filter, withWarnings }) => ((events = sidecar.subscribe(filter)), withWarnings ? { feed: 1, warnings: [] } : 1),
     next: () => events.next().then(({ value, done }) => (done ? [] : [{ run: 1, event: value }])),
     unsubscribe: () => events.return(),
   });

@@ -59,10 +59,7 @@ class Account:
 
     def remove(self, device_id: str) -> DeviceRemoval:
         """Remove a device from the account and all its groups, for good."""
-        told = self._change("remove", endpoint_id=device_id)
-        if "incomplete" not in told:  # Version 0.6.0 cannot tell, so no group counts as whole.
-            told["incomplete"] = [one.id for one in (self.get()).rooms]
-        return removal_of(told)
+        return removal_of(self._change("remove", endpoint_id=device_id))
 
     def preview_remove(self, device_id: str) -> DeviceRemoval:
         """Return what ``remove`` would as far as it is known now, and change nothing."""

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Literal
 
 if TYPE_CHECKING:
@@ -46,6 +44,17 @@ class SidecarClosed(SidecarExit):
         self.args = ("this sidecar was closed",)
 
 
+class SidecarTooOld(Exception):
+    """``Kukuri.open`` has refused a sidecar that is older than the client. ``details`` has both versions."""
+
+    kind = "sidecar_too_old"
+
+    def __init__(self, sidecar: str, client: str) -> None:
+        advice = f"update the program to {client} or later"
+        super().__init__(f"kukuri-sidecar {sidecar} is older than its client {client}: {advice}")
+        self.details = {"sidecar": sidecar, "client": client}
+
+
 def refusal(
     method: str,
     kind: Literal["invalid_params", "invalid_peer", "unknown_subscription"],
@@ -55,30 +64,6 @@ def refusal(
     """Return an error like the sidecar's, for what only the client can judge."""
     code = {"invalid_params": -32602, "invalid_peer": 1100, "unknown_subscription": 1010}[kind]
     return RpcError(method, {"code": code, "message": text, "data": {"kind": kind, "details": details}})
-
-
-def is_unknown(error: RpcError, param: str) -> bool:
-    """Whether an older sidecar has refused a call for ``param``, or for the operators of ``where``.
-
-    tests/rpc/test_contract.py pins the words that are read here.
-    """
-    path, reason = (str(error.details.get(name)) for name in ("path", "reason"))
-    if param == "where" and path.startswith("where") and re.search("got `?object", reason):
-        return True
-    return path == param and "unknown" in reason.lower()
-
-
-@contextmanager
-def needs_dry_run() -> Iterator[None]:
-    """Add what to do to the error of a sidecar without dry runs. Without the field, it would act."""
-    try:
-        yield
-    except RpcError as error:
-        if is_unknown(error, "dry_run"):
-            error.args = (
-                f"{error}; this sidecar is older than previews, and has changed nothing: update it",
-            )
-        raise
 
 
 def explained(error: dict[str, Any], method: str, params: Mapping[str, Any]) -> dict[str, Any]:

@@ -41,7 +41,6 @@ class Feed:
         self.unsubscribe: Callable[[], None] = lambda: None
         self._wake = wake
         self._events: deque[AnyEvent] = deque()
-        self._lost: LaggedEvent | None = None
         self._held: RestartedEvent | None = None  # Readers stop before it until calls reach the new process.
         self._grant: Callable[[int], None] | None = None
         self._taken = 0  # events taken whose credit we have not returned yet
@@ -98,30 +97,18 @@ class Feed:
         self.hold_for_restart()
 
     def push(self, event: AnyEvent) -> None:
-        """Queue an event.
-
-        An older sidecar has no flow control. A full queue then drops its oldest event and counts it in a
-        ``lagged`` event.
-        """
+        """Queue an event."""
         with self._lock:
             if self.has_ended:
                 return
             self._events.append(event)
             number = event["subscription"]
             self.last_seqs[number] = max(self.last_seqs.get(number, 0), _last_seq(event))
-            if self._grant is None and len(self._events) > MAX_WAITING_EVENTS:
-                oldest = next(one for one in self._events if "seq" in one)  # The client's own events stay.
-                self._events.remove(oldest)
-                self._lost = self._lost or _lagged(oldest["subscription"], oldest["seq"], oldest["ts_ms"], 0)
-                self._lost["missed"] += oldest["missed"] if oldest["type"] == "lagged" else 1
         self._wake()
 
     def take(self, stop: type[Exception]) -> AnyEvent | None:
         """Return the next event, if any. After the last event, raise the feed's error or else ``stop``."""
         with self._lock:
-            if self._lost:
-                lost, self._lost = self._lost, None
-                return lost
             if self._events and self._events[0] is not cast(object, self._held):
                 event = self._events.popleft()
                 if "seq" in event:
@@ -143,8 +130,8 @@ class Feed:
     def close(self) -> list[AnyEvent]:
         """End the feed at once and unsubscribe. Return the events that were still queued."""
         with self._lock:
-            unread = [event for event in (self._lost, *self._events) if event]
-            self.has_ended, self._lost, self.error = True, None, None
+            unread = list(self._events)
+            self.has_ended, self.error = True, None
             self._events.clear()
         self.unsubscribe()
         self._wake()

@@ -149,8 +149,6 @@ class KeptSidecar:
             self._waiters.until(self._providers.on_spawned(), TIMEOUT_S)
             self._providers.require_registered()
             self._prepare(process)
-            self._waiters.until(self._providers.on_initialized(), TIMEOUT_S)
-            self._providers.require_registered()
         except BaseException:
             process.close()
             raise

@@ -17,7 +17,6 @@ from kukuri_client.providers import Handler, OnError, Registration
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.room import Messages, Room
 from kukuri_client.rooms.node import LOG, NodeState, tell_down
-from kukuri_client.rooms.notes import with_notes
 from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
 from kukuri_client.rooms.queries import LEFT_OUT, Senders, Where
@@ -26,6 +25,7 @@ from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps
 from kukuri_client.session import TIMEOUT_S, Json
 from kukuri_client.storage_key import NOT_SEALED, sealing
 from kukuri_client.subscription import NodeSubscription, Subscription
+from kukuri_client.version import require_version
 from kukuri_client.waiting import bounded
 
 if TYPE_CHECKING:
@@ -59,6 +59,7 @@ class Kukuri:
 
         def prepare(sidecar: Sidecar) -> None:
             started = sidecar.call("initialize", **params)
+            require_version(started["version"])
             mark = self._now(lambda: self._state.started(started["endpoint_id"], started["warnings"]))
             if hasattr(self, "_events"):
                 self._events._feed.inherit([cast("schema.AnyEvent", mark)])
@@ -183,10 +184,9 @@ class Kukuri:
         self, path: FilePath, *, password: str | None = None, files: bool = False, overwrite: bool = False
     ) -> schema.ProfileBackupResult:
         """Write the profile into one file. ``files`` adds the stored files."""
-        told = self.call(
+        return self.call(
             "profile.backup", path=full_path(path), password=password, files=files, overwrite=overwrite
         )
-        return with_notes(told)
 
     @staticmethod
     def restore(
@@ -207,14 +207,12 @@ class Kukuri:
         ``new_device`` keeps the data but takes a new id, as is needed after a theft. ``storage_key``
         seals the profile at once.
         """
-        more: dict[str, Any] = {"new_device": True} if new_device else {}  # Older sidecars refuse the name.
-        more.update(sealing(storage_key))
+        more: dict[str, Any] = {"new_device": new_device, **sealing(storage_key)}
         folder = full_path(data_dir) if data_dir else None
         with Sidecar(command_for(more, command), args=args, env=env, log=log) as sidecar:
-            told = sidecar.call(
+            return sidecar.call(
                 "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder, **more
             )
-            return with_notes(told)
 
     def create(self, name: str, **options: Unpack[CreateOptions]) -> Room:
         """Make a group that this node owns. It is remembered, and has state and a permanent history."""

@@ -19,8 +19,7 @@ if TYPE_CHECKING:
 
 MAX_RUNNING = 256  # calls of one handler at a time, as many as the sidecar has open questions
 MAX_ERROR_CHARS = 256  # what `provider.respond` takes
-ADMISSION_SHARE = 0.8  # The sidecar admits a peer when its question expires, so we refuse before that.
-OLDER = "the sidecar is older than this client, so peers can come in unasked while it restarts: update it"
+ADMISSION_SHARE = 0.8  # of a question's time; the rest is for the refusal to arrive
 
 LOG = logging.getLogger("kukuri")
 
@@ -42,9 +41,9 @@ class Registration:
 
     @property
     def refusal(self) -> RpcError | None:
-        """The error of the latest registration, unless it only came too early for an older sidecar."""
+        """The error of the latest registration."""
         error = self.request.error if self.request else None
-        return error if isinstance(error, RpcError) and error.kind != "not_initialized" else None
+        return error if isinstance(error, RpcError) else None
 
 
 class Question:
@@ -92,7 +91,6 @@ class Providers:
         self._restarts, self._wake, self._start = restarts, wake, start
         self._all: list[Registration] = []  # Of those with one name, the last counts.
         self._feed: Feed | None = None
-        self._has_warned = False
         self._counting = threading.Lock()
 
     @contextmanager
@@ -137,15 +135,6 @@ class Providers:
         """Register all at a new process. Return a predicate: have they been answered?"""
         with self._restarts.lock:
             return self._register_all(list(self._current().values()))
-
-    def on_initialized(self) -> Callable[[], bool]:
-        """As ``on_spawned``, for those that an older sidecar did not take before ``initialize``."""
-        with self._restarts.lock:
-            early = [p for p in self._current().values() if p.request and p.request.error and not p.refusal]
-            if not self._has_warned and any("admission" in one.handlers for one in early):
-                self._has_warned = True
-                LOG.warning(OLDER)
-            return self._register_all(early)
 
     def require_registered(self) -> None:
         """Raise if the process lacks a provider that the application relies on, so that it does not run."""

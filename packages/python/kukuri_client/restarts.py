@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Generic, Protocol, TypeVar
 
-from kukuri_client.errors import RpcError, refusal
+from kukuri_client.errors import RpcError, SidecarTooOld, refusal
 from kukuri_client.feed import Feed
 from kukuri_client.patches import Patches
 from kukuri_client.session import Request, Session
@@ -38,7 +38,7 @@ class Restarts(Generic[Client]):
         self.patches = Patches()
         self._first_pause_s = self._pause_s = first_pause_s
         self._wake = wake
-        self._failure: RpcError | None = None
+        self._failure: Exception | None = None
         self._prepared: Client | None = None
         self._prepared_at: float | None = None
         self._feeds: list[Feed] = []
@@ -100,8 +100,9 @@ class Restarts(Generic[Client]):
         return pause_s
 
     def pause_after_s(self, reason: Exception) -> float:
-        """As ``next_pause_s``, but a locked profile ends everything: each process would get the same key."""
-        if not (isinstance(reason, RpcError) and reason.kind == "profile_locked"):
+        """As ``next_pause_s``, but end everything if each further process would fail in the same way."""
+        is_locked = isinstance(reason, RpcError) and reason.kind == "profile_locked"
+        if not (is_locked or isinstance(reason, SidecarTooOld)):
             return self.next_pause_s()
         self._failure = reason
         self.close()

@@ -17,7 +17,6 @@ from kukuri_client.rooms.queries import (
     Senders,
     Where,
     WithPerson,
-    explaining_older,
     filters_of,
     flag,
     mark_of,
@@ -495,8 +494,7 @@ class Room(RoomBase):
     ) -> Noted | None:
         """Return the warning that ``remove`` would give, and change nothing."""
         params = {"endpoint_id": whom, "device_only": device_only, **flag("hide_messages", hide_messages)}
-        steps = self._state.group.preview("group.remove", **params)
-        return self._node._run(explaining_older(steps) if hide_messages else steps)
+        return self._node._run(self._state.group.preview("group.remove", **params))
 
     def unhide(self, whom: str) -> Noted | None:
         """Show the messages of one of ``hidden`` again, who stays removed. Return a warning, or None."""

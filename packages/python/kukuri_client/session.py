@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, NoReturn
 
-from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, explained, is_unknown, refusal
+from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, explained, refusal
 from kukuri_client.feed import Feed
 from kukuri_client.patches import Attempts, Patch, Patches
 
@@ -30,7 +30,6 @@ class Request:
     params: Mapping[str, Any]
     wake: Callable[[], None] = lambda: None
     feed: Feed | None = None  # receives the events if the call is `events.subscribe`
-    has_credit: bool = True  # False once the sidecar has refused flow control for ``feed``
     patch: Patch | None = None  # what the call changes in the configuration of a kept sidecar
     attempts: Attempts | None = None  # the params of a kept sidecar's `initialize`
     is_done: bool = False
@@ -174,10 +173,7 @@ class Session:
         """Return the params to send; a feed asks for flow control."""
         if not request.feed:
             return request.params
-        params = {**request.params, "credit": request.feed.first_credit()}
-        if not request.has_credit:
-            del params["credit"]
-        return params
+        return {**request.params, "credit": request.feed.first_credit()}
 
     def _grant(self, number: int, credit: int) -> None:
         # This takes no lock, because the caller holds the feed's.
@@ -192,14 +188,6 @@ class Session:
     def _answer(self, request: Request, response: Json) -> None:
         told = response.get("error")
         error = RpcError(request.method, explained(told, request.method, request.params)) if told else None
-        if error and request.feed and request.has_credit and error.details.get("path") == "credit":
-            request.has_credit = False  # an older sidecar
-            self.send(request)
-            return
-        if error and "if_silent" in request.params and is_unknown(error, "if_silent"):  # an older sidecar
-            request.params = {name: one for name, one in request.params.items() if name != "if_silent"}
-            self.send(request)
-            return
         if request.attempts:
             with suppress(StopIteration):
                 request.params = request.attempts.send(error)
@@ -216,11 +204,10 @@ class Session:
             self._filters.setdefault(number, request.params)
             if request.feed:
                 if request.feed.tells_restarts and not request.feed.id:
-                    for warning in response["result"].get("warnings", ()):
+                    for warning in response["result"]["warnings"]:
                         logging.getLogger("kukuri").warning("%s", warning)
                 self._attach(request.feed, number)
-                if request.has_credit:
-                    request.feed.grant_through(partial(self._grant, number))
+                request.feed.grant_through(partial(self._grant, number))
         elif request.method == "events.unsubscribe":
             self._filters.pop(request.params["subscription"], None)
             if feed := self._feeds.pop(request.params["subscription"], None):

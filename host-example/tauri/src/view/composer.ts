@@ -35,8 +35,7 @@ export function composer(shell: Shell, id: string, person: string | null) {
     write("");
     try {
       const warnings = await shell.talks.say(id, person, text);
-      // Warnings are English sentences, and one that is not known here is shown as it comes.
-      const told = new Set(warnings.map((warning) => (warning.includes("older version") ? words.partner.older : warning)));
+      const told = new Set(warnings);
       if (told.size) shell.say([...told].join(" "));
     } catch (error) {
       write(`${text}\n${world.drafts[key] ?? ""}`.trim());

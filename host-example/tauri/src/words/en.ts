@@ -170,7 +170,7 @@ export const en = {
     retractSure: "Take back for everybody?",
     delete: "Delete",
     deleteSure: "Delete for everybody?",
-    retracted: "Taken back. Whoever has copied it, or uses an earlier Kanoko, still has it.",
+    retracted: "Taken back. Whoever has copied it still has it.",
     tooOld: "This message has left the history, so it can no longer be taken back.",
   },
 
@@ -219,7 +219,6 @@ export const en = {
     sayToAll: "Write to everybody in the group",
     sendToAll: "Send to all",
     news: (name: string, topic: string) => `${name} wrote to you privately in “${topic}” →`,
-    older: "A device of this person has an earlier version, which shows your message only after an update.",
     left: "This person is no longer in the group, so you cannot write to them.",
   },
 

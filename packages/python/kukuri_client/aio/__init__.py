@@ -38,6 +38,7 @@ from kukuri_client import (
     SentPrivate,
     SidecarClosed,
     SidecarExit,
+    SidecarTooOld,
     Synced,
     TestNetwork,
     find_sidecar,
@@ -107,4 +108,5 @@ __all__ += [
     "UnreadableFile",
 ]
 __all__ += ["Caller", "Exposed", "Forward", "NodeSubscription", "Provider", "RestartedEvent", "StreamFailure"]
-__all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarClosed", "SidecarExit", "find_sidecar", "tidy_name"]
+__all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarClosed", "SidecarExit", "SidecarTooOld"]
+__all__ += ["find_sidecar", "tidy_name"]

@@ -60,10 +60,7 @@ class AsyncAccount:
 
     async def remove(self, device_id: str) -> DeviceRemoval:
         """Remove a device from the account and all its groups, for good."""
-        told = await self._change("remove", endpoint_id=device_id)
-        if "incomplete" not in told:  # Version 0.6.0 cannot tell, so no group counts as whole.
-            told["incomplete"] = [one.id for one in (await self.get()).rooms]
-        return removal_of(told)
+        return removal_of(await self._change("remove", endpoint_id=device_id))
 
     async def preview_remove(self, device_id: str) -> DeviceRemoval:
         """Return what ``remove`` would as far as it is known now, and change nothing."""

@@ -141,8 +141,6 @@ class AsyncKeptSidecar:
             await self._waiters.until(self._providers.on_spawned(), TIMEOUT_S)
             self._providers.require_registered()
             await self._prepare(process)
-            await self._waiters.until(self._providers.on_initialized(), TIMEOUT_S)
-            self._providers.require_registered()
         except BaseException:
             await process.close()
             raise

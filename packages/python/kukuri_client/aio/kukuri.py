@@ -22,7 +22,6 @@ from kukuri_client.logs import Log, warn_of_unsaved
 from kukuri_client.providers import Handler, OnError, Registration
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.rooms.node import LOG, NodeState, tell_down
-from kukuri_client.rooms.notes import with_notes
 from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
 from kukuri_client.rooms.queries import LEFT_OUT, Senders, Where
@@ -30,6 +29,7 @@ from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
 from kukuri_client.session import TIMEOUT_S
 from kukuri_client.storage_key import NOT_SEALED, sealing
+from kukuri_client.version import require_version
 
 if TYPE_CHECKING:
     from anyio.abc import TaskGroup
@@ -86,6 +86,7 @@ class AsyncKukuri:
 
         async def prepare(sidecar: AsyncSidecar) -> None:
             started = await sidecar.call("initialize", **params)
+            require_version(started["version"])
             mark = node._now(lambda: node._state.started(started["endpoint_id"], started["warnings"]))
             if hasattr(node, "_events"):
                 node._events._feed.inherit([cast("AnyEvent", mark)])
@@ -174,10 +175,9 @@ class AsyncKukuri:
         self, path: FilePath, *, password: str | None = None, files: bool = False, overwrite: bool = False
     ) -> ProfileBackupResult:
         """Write the profile into one file. ``files`` adds the stored files."""
-        told = await self.call(
+        return await self.call(
             "profile.backup", path=full_path(path), password=password, files=files, overwrite=overwrite
         )
-        return with_notes(told)
 
     @staticmethod
     async def restore(
@@ -198,14 +198,12 @@ class AsyncKukuri:
         ``new_device`` keeps the data but takes a new id, as is needed after a theft. ``storage_key``
         seals the profile at once.
         """
-        more: dict[str, Any] = {"new_device": True} if new_device else {}  # Older sidecars refuse the name.
-        more.update(sealing(storage_key))
+        more: dict[str, Any] = {"new_device": new_device, **sealing(storage_key)}
         folder = full_path(data_dir) if data_dir else None
         async with AsyncSidecar(command_for(more, command), args=args, env=env, log=log) as sidecar:
-            told = await sidecar.call(
+            return await sidecar.call(
                 "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder, **more
             )
-            return with_notes(told)
 
     async def create(self, name: str, **options: Unpack[CreateOptions]) -> AsyncRoom:
         """Make a group that this node owns. It is remembered, and has state and a permanent history."""

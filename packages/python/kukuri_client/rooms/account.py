@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal, Protocol
 
-from kukuri_client.errors import RpcError, SidecarExit, needs_dry_run
+from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.rooms.checks import Checks
 from kukuri_client.rooms.lasting_names import LastingNames, checked_name, name_entry, name_in
 from kukuri_client.rooms.notes import Note, notes_of
@@ -18,7 +18,6 @@ from kukuri_client.rooms.state import Node as MapNode
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.session import Json
 
-NONE: Json = {"standing": None, "unlocked": False, "devices": [], "keepers": [], "rooms": [], "store": None}
 NO_SETTINGS = (
     "settings and the name need an account: "
     "call account.create or account.join, and wait until its standing is active"
@@ -189,7 +188,7 @@ class AccountState:
             self._fetches.remove((device_id, on_progress))
         unreadable = [
             UnreadableFile(one["topic_id"], one["ticket"], one["name"], one["rest"])
-            for one in told.get("unreadable", ())  # Version 0.7.0 names no files.
+            for one in told["unreadable"]
         ]
         return DeviceFetch(told["fetched"], told["incomplete"], told["note"], unreadable, notes_of(told))
 
@@ -202,17 +201,14 @@ class AccountState:
 
     def change(self, verb: str, **params: object) -> Steps[Any]:
         """Call a method of the account."""
-        if params.get("name") is None:  # Version 0.6.0 would refuse it.
-            params.pop("name", None)
-        result = yield from _call(verb, params)
+        result = yield Call(f"account.{verb}", params)
         with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):  # The result must not be lost.
             yield from self.read()
         return result
 
     def preview(self, verb: str, **params: object) -> Steps[Any]:
         """Return the result of a dry run."""
-        with needs_dry_run():
-            return (yield from _call(verb, {**params, "dry_run": True}))
+        return (yield Call(f"account.{verb}", {**params, "dry_run": True}))
 
     def call(self, method: str, **params: Any) -> Steps[Any]:
         """Call a method for the settings."""
@@ -227,12 +223,7 @@ class AccountState:
         return False
 
     def _read(self) -> Steps[AccountInfo]:
-        told, name = NONE, None
-        try:
-            told = yield Call("account.get", {})
-        except RpcError as error:
-            if error.kind != "method_not_found":
-                raise
+        told, name = (yield Call("account.get", {})), None
         if self.id and told["store"] != self.id:
             self.shared.reload()
         self.id = told["store"] or ""  # From now on its events count, as one may overtake the name's answer.
@@ -257,18 +248,9 @@ def removal_of(told: Json) -> DeviceRemoval:
         told["pending"],
         told["unknown"],
         told["incomplete"],
-        told.get("note"),
+        told["note"],
         notes_of(told),
     )
-
-
-def _call(verb: str, params: Json) -> Steps[Any]:
-    try:
-        return (yield Call(f"account.{verb}", params))
-    except RpcError as error:
-        if error.kind == "method_not_found":
-            error.args = (f"{error}; this sidecar is older than accounts: update it",)
-        raise
 
 
 def _info_of(told: Json, name: str | None, own_id: str) -> AccountInfo:
@@ -277,8 +259,8 @@ def _info_of(told: Json, name: str | None, own_id: str) -> AccountInfo:
             one["endpoint_id"],
             one["standing"],
             one["endpoint_id"] == own_id,
-            one.get("name"),
-            one.get("linked_ms"),
+            one["name"],
+            one["linked_ms"],
         )
         for one in told["devices"]
     ]
@@ -288,7 +270,7 @@ def _info_of(told: Json, name: str | None, own_id: str) -> AccountInfo:
         told["standing"],
         told["unlocked"],
         name,
-        told.get("note"),
+        told["note"],
         devices,
         told["keepers"],
         rooms,

@@ -31,10 +31,10 @@ class RoomBase:
         return self._state.access
 
     @property
-    def fingerprint(self) -> str | None:
+    def fingerprint(self) -> str:
         """Eight digits to compare with a member: if they differ, so does the name or the password.
 
-        Do not log them, as they help to guess a password. None with an older sidecar.
+        Do not log them, as they help to guess a password.
         """
         return self._state.fingerprint
 
@@ -45,7 +45,7 @@ class RoomBase:
 
     @property
     def settings(self) -> Settings | None:
-        """This node's settings as of the last ``join``; None with an older sidecar."""
+        """This node's settings as of the last ``join``."""
         return self._state.settings
 
     @property

@@ -35,6 +35,6 @@ def diagnosis_of(told: Json) -> Diagnosis:
     """Read the result of ``topic.diagnose``."""
     findings, notes = (
         [Finding(one["code"], one["message"], one["remedy"], one["peers"]) for one in part]
-        for part in (told["findings"], told.get("notes", ()))  # Older sidecars have no notes.
+        for part in (told["findings"], told["notes"])
     )
     return Diagnosis(findings, told["neighbors"], told["searches"], notes)

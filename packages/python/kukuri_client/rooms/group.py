@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal, Protocol
 
-from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, is_unknown, needs_dry_run
+from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit
 from kukuri_client.rooms.notes import Noted, noted, warning_of
-from kukuri_client.rooms.queries import SCAN_S, explaining_older, flag
+from kukuri_client.rooms.queries import SCAN_S, flag
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.session import TIMEOUT_S, Json
 
-GROUP_TYPES = ("group.*",)  # A pattern, as not every sidecar has every type.
+GROUP_TYPES = ("group.*",)
 LONGEST_WAIT_S = 300.0
 _NOT_ADMITTED = {
     "code": 1330,
@@ -65,8 +65,8 @@ class Invitation:
     expires_at: int
     """Unix time in milliseconds."""
     state: Literal["open", "used", "expired", "withdrawn"]
-    heard: bool | None = None
-    """Another device or a keeper has heard of it. None: the sidecar is too old to tell."""
+    heard: bool = False
+    """Another device or a keeper has heard of it."""
     approval: bool = False
     """It only lets people ask the admins, and never runs out."""
 
@@ -79,8 +79,8 @@ class JoinRequest:
     greeting: str
     """A stranger's own words, which prove nothing. Show them only as plain text."""
     invitation_id: str
-    claimed_at_ms: int | None = None
-    """When the applicant says that it asked, in Unix ms; None with a sidecar up to 0.9.0.
+    claimed_at_ms: int
+    """When the applicant says that it asked, in Unix ms.
 
     Nobody checks this, so it can even lie beyond the years of ``datetime``.
     """
@@ -204,10 +204,8 @@ class Group:
         """Return an invitation or a link."""
         terms = {"uses": uses, "expires_in_ms": None if expires_s is None else math.ceil(1000 * expires_s)}
         terms["private_messages"] = private_messages or None
-        # An older sidecar refuses params that it does not know, even as null.
         given = {name: value for name, value in terms.items() if value is not None}
-        asking = self._room.call("topic.invite", role=role, **given, **flag("approval", approval))
-        told = yield from explaining_older(asking)
+        told = yield from self._room.call("topic.invite", role=role, **given, **flag("approval", approval))
         return noted(told["invitation"], told) if approval else str(told["invitation"])
 
     def invitations(self) -> Steps[list[Invitation]]:
@@ -216,10 +214,9 @@ class Group:
         found: list[Invitation] = []
         cursor = None
         while True:
-            with _needs_groups():
-                page = yield from self._room.call("group.invitations", cursor=cursor)
+            page = yield from self._room.call("group.invitations", cursor=cursor)
             found += [
-                replace(Invitation(*map(one.get, names)), approval=one.get("approval", False))
+                replace(Invitation(*map(one.get, names)), approval=one["approval"])
                 for one in page["invitations"]
             ]
             if (cursor := page["cursor"]) is None:
@@ -238,7 +235,7 @@ class Group:
 
     def moderate(self, method: str, **params: object) -> Steps[Noted | None]:
         """Make an admin's decision, which may have to sweep a person's messages, and return the note."""
-        return warning_of((yield from explaining_older(self._change(method, **params, timeout_s=SCAN_S))))
+        return warning_of((yield from self._change(method, **params, timeout_s=SCAN_S)))
 
     def decline(self, whom: str | Iterable[str]) -> Steps[Noted | None]:
         """Decline requests with one record of the log."""
@@ -265,8 +262,7 @@ class Group:
 
     def preview(self, method: str, **params: object) -> Steps[Noted | None]:
         """Return the note of a dry run."""
-        with _needs_groups(), needs_dry_run():
-            told: Json = yield from self._room.call(method, **params, dry_run=True)
+        told: Json = yield from self._room.call(method, **params, dry_run=True)
         return warning_of(told)
 
     def export_key(self, forget: bool) -> Steps[str]:
@@ -274,8 +270,7 @@ class Group:
         return str((yield from self._change("group.export", forget=forget))["recovery"])
 
     def _change(self, method: str, **params: object) -> Steps[Json]:
-        with _needs_groups():
-            result: Json = yield from self._room.call(method, **params)
+        result: Json = yield from self._room.call(method, **params)
         # The answer can overtake the event, and the caller expects to see its change.
         yield from self.refresh()
         return result
@@ -284,7 +279,7 @@ class Group:
         told = yield Call("group.members", {"topic_id": self._room.id})
         people = [_person_of(one) for one in told["people"]]
         names = ("endpoint_id", "person", "devices", "reason", "device_only", "confirmed")
-        in_doubt = [Doubt(*(one[name] for name in names)) for one in told.get("in_doubt", ())]
+        in_doubt = [Doubt(*(one[name] for name in names)) for one in told["in_doubt"]]
         view = View(
             told["standing"],
             told["person"],
@@ -292,23 +287,21 @@ class Group:
             told["has_person_key"],
             told["keepers"],
             people,
-            told.get("doubt"),
+            told["doubt"],
             in_doubt,
-            told.get("is_last_admin", False),
-            told.get("pending_handovers", []),
-            [_person_of({**one, "devices": [], "excess": False}) for one in told.get("away", ())],
-            told.get("admins_only", False),
-            told.get("hidden", []),
+            told["is_last_admin"],
+            told["pending_handovers"],
+            [_person_of({**one, "devices": [], "excess": False}) for one in told["away"]],
+            told["admins_only"],
+            told["hidden"],
             [
-                JoinRequest(
-                    one["endpoint_id"], one["greeting"], one["invitation_id"], one.get("claimed_at_ms")
-                )
-                for one in told.get("join_requests", ())
+                JoinRequest(one["endpoint_id"], one["greeting"], one["invitation_id"], one["claimed_at_ms"])
+                for one in told["join_requests"]
             ],
-            told.get("join_requests_full", False),
-            told.get("awaits_approval", False),
-            told.get("request"),
-            told.get("other_device_asks", False),
+            told["join_requests_full"],
+            told["awaits_approval"],
+            told["request"],
+            told["other_device_asks"],
         )
         if view != self.view:
             before, self.view = self.view, view
@@ -317,28 +310,9 @@ class Group:
 
 
 def _person_of(told: Json) -> Person:
-    return Person(
-        told["person"], told["role"], told["devices"], told["excess"], None, told.get("read_only", False)
-    )
+    return Person(told["person"], told["role"], told["devices"], told["excess"], None, told["read_only"])
 
 
 def create_group(name: str, *, keeper: bool) -> Steps[str]:
     """Make a group, and return its topic id."""
-    with _needs_groups():
-        if keeper is not True:
-            try:
-                return str((yield Call("group.create", {"name": name, "keeper": keeper}))["topic_id"])
-            except RpcError as error:
-                if not is_unknown(error, "keeper"):  # An older sidecar enrols nothing.
-                    raise
-        return str((yield Call("group.create", {"name": name}))["topic_id"])
-
-
-@contextmanager
-def _needs_groups() -> Iterator[None]:
-    try:
-        yield
-    except RpcError as error:
-        if error.kind == "method_not_found":
-            error.args = (f"{error}; this sidecar is older than groups: update it",)
-        raise
+    return str((yield Call("group.create", {"name": name, "keeper": keeper}))["topic_id"])

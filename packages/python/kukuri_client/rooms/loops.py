@@ -32,7 +32,6 @@ class Host(Protocol):
 
     id: str
     has_profile: bool
-    is_older: bool
     early_bound: SharedBound
     unfollows: deque[Cursor]  # the cursors that the node is to end
 
@@ -100,7 +99,6 @@ class Loops:
         self._sent: dict[int | None, int] = {}  # the latest number of each own session
         self._retracted: dict[str, bool] = {}  # whether a listener was told, by id
         self._has_retracted = False
-        self._compares_positions = True  # No sidecar up to 0.9.0 sends ``topic.caught_up``.
         self._is_over = False
 
     @property
@@ -132,7 +130,7 @@ class Loops:
 
     def follows(self, run: int) -> bool:
         """Return whether the room has its cursor in the process ``run``."""
-        return self._is_keeper or self._host.is_older or (self._cursor or (None,))[0] == run
+        return self._is_keeper or (self._cursor or (None,))[0] == run
 
     def release(self) -> Json:
         """Give up the room's cursor, and return where the next one has to start."""
@@ -149,7 +147,6 @@ class Loops:
         """Take a new cursor of a loop that is behind."""
         loop.cursor, loop.position, loop.is_paused = (run, followed["cursor"]), followed["position"], False
         self._release(loop)
-        self._meet(loop)
         if loop.has_ended or not loop.is_behind:
             self._stop(loop)
 
@@ -159,11 +156,6 @@ class Loops:
             self.end_loop(loop, error)
         else:
             self._go_live(loop)
-
-    def read_pages(self, loop: Loop, stored: list[Message]) -> None:
-        """Stand in for the cursor of a loop at an older sidecar."""
-        loop.cursor, loop.held = (0, 0), [*stored, *(loop.held or ())]
-        self._release(loop)
 
     def stop_loops(self) -> None:
         """End the loops' own cursors, which have lost entries or their process."""
@@ -205,7 +197,7 @@ class Loops:
             past=bool(past),
             accepts=accepts,
             is_behind=is_behind,
-            seen=None if self._host.has_profile and not self._host.is_older else Seen(),
+            seen=None if self._host.has_profile else Seen(),
             sent={} if early is not None or is_first or has_start else dict(self._sent),
             held=[] if is_behind and not rereads else None,
             owed=None if has_start else 0,
@@ -241,7 +233,6 @@ class Loops:
 
     def caught_up(self, event: Json, run: int) -> None:
         """Take a ``topic.caught_up`` of the process ``run``."""
-        self._compares_positions = False
         level = [(run, cursor) for cursor in event["cursors"]]
         for loop in self.all if self._cursor in level else ():
             if loop.cursor in level:
@@ -272,7 +263,6 @@ class Loops:
                 self._give(loop, own, is_stored)
             elif message and loop.owed is not None:
                 loop.owed += 1
-            self._meet(loop)
 
     def pass_direct(self, event: Json) -> bool:
         """Hand a ``topic.direct`` to the loops. Return False if none will get it."""
@@ -315,7 +305,6 @@ class Loops:
             self._hear_stored(loop, entry)
         elif loop.accepts is None or loop.accepts(entry):
             self._give(loop, message_of(entry, self._host.id, loop.position), entry["stored"])
-        self._meet(loop)
         if loop.is_behind and loop.bytes > MAX_UNREAD_BYTES and (entry["stored"] or not loop.filters):
             loop.is_paused = True
             self._stop(loop)
@@ -360,7 +349,7 @@ class Loops:
         if loop.held is not None:
             loop.held.append(message)
             return
-        may_repeat = (is_stored or self._host.is_older) and not message.changed
+        may_repeat = is_stored and not message.changed
         if loop.seen and may_repeat and not loop.seen.add(message):
             if "folded" not in loop.filters:
                 return
@@ -370,10 +359,6 @@ class Loops:
             message = replace(message, position=loop.position)
         if reader := loop.reader():
             reader.push(message)
-
-    def _meet(self, loop: Loop) -> None:
-        if self._compares_positions and loop.position and loop.position == self._position:
-            self._rejoin(loop)
 
     def _rejoin(self, loop: Loop) -> None:
         """The room's cursor feeds the loop from here on."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import sys
 import time
 from collections import deque
 from collections.abc import Callable
@@ -11,7 +10,7 @@ from contextlib import suppress
 from typing import Any
 from weakref import WeakSet
 
-from kukuri_client.errors import RpcError, SidecarExit, is_unknown
+from kukuri_client.errors import RpcError, SidecarExit, SidecarTooOld
 from kukuri_client.names import tidy_name
 from kukuri_client.restarts import OnDown
 from kukuri_client.rooms.account import AccountState
@@ -32,12 +31,10 @@ from kukuri_client.rooms.options import (
     join_params,
     settings,
 )
-from kukuri_client.rooms.queries import OLDER as LACKS_OPTION
-from kukuri_client.rooms.queries import explaining_older
 from kukuri_client.rooms.requests import REQUEST_TYPES
 from kukuri_client.rooms.room import Listener, RoomState
 from kukuri_client.rooms.settings import settings_of
-from kukuri_client.rooms.state import NAME_KEYS, explain_join
+from kukuri_client.rooms.state import NAME_KEYS
 from kukuri_client.rooms.steps import Call, NextEvent, Steps, Tell, Turn, Until
 from kukuri_client.rooms.streams import STREAM_TYPES
 from kukuri_client.rooms.switch import Switch
@@ -45,7 +42,7 @@ from kukuri_client.rooms.values import Gap
 from kukuri_client.session import Json
 
 TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch", "blob.*"]
-HISTORY_TYPES = ["topic.entry", "topic.synced", "topic.syncing", "topic.marked"]
+HISTORY_TYPES = ["topic.entry", "topic.caught_up", "topic.synced", "topic.syncing", "topic.marked"]
 STATE_TYPES = ["state.changed", "state.synced", "node.changed"]  # The last tells of a new key of the node.
 ACCOUNT_TYPES = ["account.*", "topic.state"]  # The last tells of a room that arrives.
 MESSAGE_BYTES = 256 * 1024
@@ -53,11 +50,8 @@ MAX_UNTOLD = 1024
 SETTLE_S = 0.5
 LONGEST_READING_S = 10.0  # Ours: how long an ending waits for a loop that reads from disk.
 STALLED_READING_S = 2.0  # Ours: enough for a busy sidecar to open a cursor.
-NO_CURSOR = 2**31 - 1
 PREFIX = "rooms "  # The names of our cursors begin with it.
 CLOSED = "this sidecar was closed"
-OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it"
-OPTIONAL = {"free_files": "frees no files", "index": "keeps no index"}  # A room works without these params.
 PUBLIC = (  # The name is left out, as it may be a part of a secret.
     "join was given no invitation, so it has entered a public room of that name: "
     "pass invitation_only=True to refuse such text, or False if you mean it"
@@ -73,7 +67,6 @@ class NodeState:
     def __init__(self, *, has_profile: bool) -> None:
         self.id = ""
         self.has_profile = has_profile
-        self.is_older = False  # The sidecar has no cursors.
         self.unfollows: deque[Cursor] = deque()
         self.early_bound = SharedBound()
         self.on_progress: list[Listener] = []
@@ -92,25 +85,11 @@ class NodeState:
         self._is_closed = False
 
     def event_filter(self) -> Steps[Json]:
-        """Return the subscription that rooms need of this sidecar."""
-        answer: Json = {}
-        try:
-            answer = yield Call("topic.unfollow", {"cursor": NO_CURSOR})
-        except RpcError as error:
-            if error.kind != "method_not_found":
-                raise
-            self.is_older = True
+        """Return the subscription that rooms need."""
         yield from self.switch.read()
         self._heard = self._starts
-        types = TYPES + (
-            ["topic.message"]
-            if self.is_older
-            else [*HISTORY_TYPES, *REQUEST_TYPES, *STATE_TYPES, *GROUP_TYPES, *STREAM_TYPES, *ACCOUNT_TYPES]
-        )
-        if answer.get("tells_caught_up"):  # An older sidecar would warn of the name.
-            types.append("topic.caught_up")
-        # A sidecar has both fields or neither.
-        return {"types": types, "cursor_prefix": PREFIX} if "was_open" in answer else {"types": types}
+        types = [*TYPES, *HISTORY_TYPES, *REQUEST_TYPES, *STATE_TYPES, *GROUP_TYPES, *STREAM_TYPES]
+        return {"types": [*types, *ACCOUNT_TYPES], "cursor_prefix": PREFIX}
 
     def loops(self) -> list[Steps[None]]:
         """Return the work that goes on until ``close``."""
@@ -278,7 +257,7 @@ class NodeState:
                     if error.kind != "unknown_topic":
                         raise
                 if remove_files:
-                    yield from _clear_files(room)
+                    yield Call("blob.clear", {"topic_id": room.id})
             return note
 
         yield from room.sending.pass_by()
@@ -291,7 +270,7 @@ class NodeState:
         # Only the answer tells whether the room was joined before, so the name must replace no cursor.
         self._joins += 1
         name = f"{PREFIX}{self._joins}"
-        joined, used = yield from _join(params, {} if self.is_older else {"follow": {"name": name}})
+        joined, used = yield from _join(params, {"follow": {"name": name}})
         room = self._rooms.setdefault(joined["topic_id"], RoomState(self, joined))
         if joined.get("follow") and room.cursor_name and not joined["created"]:
             self.unfollows.append((run, joined["follow"]["cursor"]))
@@ -334,7 +313,7 @@ class NodeState:
         last = None
         for params in room.joins.repeats(changes):
             try:
-                joined = yield from _ask({**params, **follow})
+                joined = yield Call("topic.join", {**params, **follow})
             except RpcError as error:
                 if error.kind != "access_mismatch":  # Another of the joins may hold the key.
                     raise
@@ -357,7 +336,7 @@ class NodeState:
             while not self._is_closed:
                 if event := (yield NextEvent()):
                     yield from self._pass_on(event)
-        except RpcError as error:  # The sidecar is too old for the subscription, or the profile is locked.
+        except (RpcError, SidecarTooOld) as error:  # No further process will be started.
             self.close(error)
 
     def _pass_on(self, event: Json) -> Steps[None]:
@@ -388,10 +367,8 @@ class NodeState:
             for one in self._rooms.values():
                 one.streams.hear(event, self._heard)
         elif room := self._rooms.get(event.get("topic_id", "")):
-            is_live = event["type"] == "topic.message"  # of an older sidecar
-            if is_live:
-                room.loops.pass_on(event)
-            elif event["type"] == "topic.entry":
+            is_live = False
+            if event["type"] == "topic.entry":
                 is_live = room.loops.hear(event, self._heard)
             elif event["type"] == "topic.caught_up":
                 room.loops.caught_up(event, self._heard)
@@ -507,10 +484,7 @@ class NodeState:
                 room.loops.catches_up(loop, run, followed)
 
         try:
-            if self.is_older and not loop.filters:
-                yield from _read_pages(room, loop)
-            else:
-                yield from self._turn.take(explaining_older(work()))
+            yield from self._turn.take(work())
         except (SidecarExit, TimeoutError):
             return  # The loop still needs a cursor, so the next process is asked.
         except (RpcError, RuntimeError) as error:
@@ -566,7 +540,7 @@ def _update(room: RoomState, params: Json, joined: Json) -> Steps[None]:
         yield from room.names.refresh()
     for topic in (yield Call("topic.list", {"topic_ids": [room.id]}))["topics"]:
         # A sidecar without a profile forgets the time at a restart.
-        room.joined_at, room.settings = room.joined_at or topic.get("joined_at_ms"), settings_of(topic)
+        room.joined_at, room.settings = room.joined_at or topic["joined_at_ms"], settings_of(topic)
     if room.access != "keeper":
         yield from room.requests.restore()
     members = []
@@ -585,65 +559,17 @@ def _note(room: RoomState, note: Noted | None) -> None:
             log_warning(note)
 
 
-def _clear_files(room: RoomState) -> Steps[None]:
-    """Remove a room's files. An older sidecar knows only those of private rooms."""
-    try:
-        yield Call("blob.clear", {"topic_id": room.id})
-    except RpcError as error:
-        if error.kind != "method_not_found":
-            raise
-        if room.access == "public":
-            LOG.warning("the sidecar is older than this client, so the room's files stay: update it")
-            return
-        for blob in (yield from _all("blob.list", {}, "blobs")):
-            if not blob["public"] and blob["topic_ids"] == [room.id]:
-                yield Call("blob.remove", {"hash": blob["hash"]})
-
-
-def _read_pages(room: RoomState, loop: Loop) -> Steps[None]:
-    """Read the past from an older sidecar, which stores at most 10,000 messages."""
-    stored = []
-    try:
-        stored = (yield from room.history(sys.maxsize, {})).messages
-    except RpcError as error:
-        if error.kind != "mode_mismatch":  # That is a room without history.
-            raise
-    room.loops.read_pages(loop, stored[::-1])
-
-
 def _join(params: Json, follow: Json) -> Steps[tuple[Json, Json]]:
     """Fall back from the defaults of rooms for a topic that was joined with another size, or as a keeper."""
     size = {} if params.keys() & {"invitation", "topic_id"} else {"max_message_bytes": MESSAGE_BYTES}
     for attempt in ({**size, **params}, params):
         try:
-            return (yield from _ask({**attempt, **follow})), attempt
+            return (yield Call("topic.join", {**attempt, **follow})), attempt
         except RpcError as error:
             if error.kind != "mode_mismatch":
                 raise
     unseen = {name: value for name, value in params.items() if name != "presence"}
-    return (yield from _ask({**unseen, **follow})), unseen
-
-
-def _ask(params: Json) -> Steps[Json]:
-    """Call ``topic.join``, also at an older sidecar, which neither takes ``access`` nor returns settings."""
-    joined: Json
-    try:
-        joined = yield Call("topic.join", params)
-    except RpcError as error:
-        explain_join(error)
-        if is_unknown(error, "greeting"):
-            error.args = (LACKS_OPTION,)
-        path = error.details.get("path", "")
-        # An older sidecar always asks for approval, so it needs no `ask_anyway`.
-        if path not in ("access", "ask_anyway", *OPTIONAL) or not is_unknown(error, path):
-            raise
-        if path in OPTIONAL and params[path]:
-            LOG.warning("the sidecar is older than this client, so it %s: update it", OPTIONAL[path])
-        return (yield from _ask({name: params[name] for name in params if name != path}))
-    if "presence" in joined:
-        return joined
-    presence = None if params.get("presence") is None else {"state": {}, **params["presence"]}
-    return {**joined, "presence": presence, "note": joined["note"] or OLDER}
+    return (yield Call("topic.join", {**unseen, **follow})), unseen
 
 
 def _all(method: str, params: Json, field: str) -> Steps[list[Any]]:

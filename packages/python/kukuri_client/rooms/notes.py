@@ -5,14 +5,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 from kukuri_client.session import Json
-
-if TYPE_CHECKING:
-    from kukuri_client.schema import ProfileBackupResult, ProfileRestoreResult
-
-_Result = TypeVar("_Result", "ProfileBackupResult", "ProfileRestoreResult")
 
 
 @dataclass(frozen=True)
@@ -31,16 +26,8 @@ class Noted(str):
 
 
 def notes_of(told: Mapping[str, Any]) -> list[Note]:
-    """Return the notes of a result. The ``note`` of a sidecar up to 0.8.0 gets the code ``unknown``."""
-    if "notes" not in told and told.get("note"):
-        return [Note("unknown", told["note"], {})]
+    """Return the notes of a result."""
     return [Note(one["code"], one["message"], one["values"]) for one in told.get("notes") or ()]
-
-
-def with_notes(told: _Result) -> _Result:
-    """Return the result of a backup or a restore, with ``notes`` even from a sidecar up to 0.8.0."""
-    told.setdefault("notes", [{"code": "unknown", "message": one, "values": {}} for one in told["warnings"]])
-    return told
 
 
 def noted(text: str, told: Mapping[str, Any]) -> Noted:

@@ -118,7 +118,7 @@ def join_params(which: str, options: JoinOptions) -> Json:
             raise ValueError(f"{name} is empty: leave it out to join a public room")
     names = {"password": "password", "key": "key_hex", "remember": "remember", "peers": "bootstrap"}
     params = {names[name]: value for name, value in given.items() if name in names}
-    if (greeting := options.get("greeting")) not in (None, ""):  # An older sidecar refuses even an empty one.
+    if (greeting := options.get("greeting")) not in (None, ""):
         params.update(require_well_formed({"greeting": greeting}))
     if ask_anyway := options.get("ask_anyway"):
         params["ask_anyway"] = ask_anyway
@@ -179,7 +179,7 @@ def _is_invitation(text: str) -> bool:
     """Accept a damaged invitation too, whose key must not become the name of a public room."""
     plain = _plain(text)
     if re.search("kukuri(account|secret).{50}", re.sub("[^a-z0-9]", "", plain)):
-        return True  # An older sidecar would take an account's link or secret as a name.
+        return True  # An account's link or secret is no name either.
     return "kukuritopic" in plain or "kukuritopictq" in re.sub("[^a-z]", "", plain)
 
 

@@ -8,19 +8,14 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Literal, Union
 
-from kukuri_client.errors import RpcError, is_unknown
 from kukuri_client.rooms.json_faults import require_json
-from kukuri_client.rooms.steps import Steps, T
+from kukuri_client.rooms.steps import Steps
 from kukuri_client.rooms.values import Page
 from kukuri_client.session import Json
 
 PAGE_MESSAGES = 64  # as many as `topic.history` gives
 MAX_VALUES = 256  # as many as `where` takes for one field
 SCAN_S = 600.0  # A scan of a full history can outlast the usual time-out.
-NEW_PARAMS: tuple[str, ...] = ("where", "search", "search_fields", "with_person", "around", "after")
-NEW_PARAMS += ("from", "not_from", "muted", "folded", "unread", "by", "sent")
-NEW_PARAMS += ("approval", "hide_messages", "with_hidden")
-OLDER = "the sidecar is older than this client, and lacks this call or one of its options: update it"
 NOT_PRIVATE: Any = ...  # With None as the default, a missing id would show the ordinary messages.
 LEFT_OUT: Any = ...  # Likewise, a missing value would widen a filter or a mark.
 _LISTS = (list, tuple, set, frozenset)
@@ -88,7 +83,7 @@ def _condition(name: str, value: object) -> object:
 
 
 def flag(name: str, value: bool) -> Json:
-    """Return the param only if it is set, as an older sidecar refuses even a false one. Raises TypeError."""
+    """Return the param only if it is set. Raises TypeError."""
     if not isinstance(value, bool):
         raise TypeError(f"{name} must be True or False")
     return {name: True} if value else {}
@@ -116,16 +111,6 @@ def require_well_formed(params: Json) -> Json:
     if re.search("[\ud800-\udfff]", json.dumps(params, ensure_ascii=False)):
         raise ValueError("a text has half of a character, such as an emoji that was cut")
     return params
-
-
-def explaining_older(steps: Steps[T]) -> Steps[T]:
-    """Run ``steps``, and say what to do if the sidecar lacks their method or params."""
-    try:
-        return (yield from steps)
-    except RpcError as error:
-        if error.kind == "method_not_found" or any(is_unknown(error, name) for name in NEW_PARAMS):
-            error.args = (OLDER,)
-        raise
 
 
 def read_counts(read: Callable[..., Steps[Json]], where: Json, by: str) -> Steps[dict[str, int]]:

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import math
 import os
-import time
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Protocol, Union
 
-from kukuri_client.errors import RpcError, needs_dry_run
+from kukuri_client.errors import RpcError
 from kukuri_client.rooms.checks import Checks
 from kukuri_client.rooms.copies import copy_of
 from kukuri_client.rooms.diagnosis import Diagnosis, diagnosis_of
-from kukuri_client.rooms.files import add_copy, add_private, get_file, remove_file
+from kukuri_client.rooms.files import add_copy, get_file, remove_file
 from kukuri_client.rooms.group import Group, Late, View
 from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.json_faults import require_json
@@ -22,7 +21,7 @@ from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Host, Loops
 from kukuri_client.rooms.notes import Noted, warning_of, without
 from kukuri_client.rooms.options import EntryOptions
-from kukuri_client.rooms.queries import SCAN_S, explaining_older, read_counts, read_pages, require_well_formed
+from kukuri_client.rooms.queries import SCAN_S, read_counts, read_pages, require_well_formed
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, Requests
 from kukuri_client.rooms.settings import Settings
@@ -102,7 +101,7 @@ class RoomState:
         self.id: str = joined["topic_id"]
         self.name: str | None = joined["name"]
         self.access: str = joined["access"]
-        self.fingerprint: str | None = joined.get("fingerprint")
+        self.fingerprint: str = joined["fingerprint"]
         self.joins = Joins()
         self.note: Noted | None = None
         self.logged_notes: set[str] = set()
@@ -207,7 +206,7 @@ class RoomState:
         def read(**params: Any) -> Steps[Page]:
             page = yield from self._ask("topic.history", **filters, **params, timeout_s=SCAN_S)
             messages = (message_of(told, self._node.id, None) for told in page["messages"])
-            return Page([*filter(self.checks.passes, messages)], page["before"], page.get("after"))
+            return Page([*filter(self.checks.passes, messages)], page["before"], page["after"])
 
         return read_pages(read, limit, starts)
 
@@ -233,10 +232,8 @@ class RoomState:
             while True:
                 wait_s = min(timeout_s, LONGEST_SYNC_S)
                 params: Json = {"timeout_ms": math.ceil(1000 * wait_s), **({"sent": sent} if sent else {})}
-                told = yield from explaining_older(
-                    self.call("topic.sync", timeout_s=wait_s + TIMEOUT_S, **params)
-                )
-                unsent = told.get("unsent", True)
+                told = yield from self.call("topic.sync", timeout_s=wait_s + TIMEOUT_S, **params)
+                unsent = told["unsent"]
                 if (told["state"] == "synced" and not (sent and unsent)) or (
                     timeout_s := timeout_s - wait_s
                 ) <= 0:
@@ -300,7 +297,7 @@ class RoomState:
         """Offer a file, with ``person`` as a private one."""
 
         def add(**content: str) -> Steps[Json]:
-            return add_private(self.call, person, content) if person else self.call("blob.add", **content)
+            return self.call("blob.add", **content, for_person=person or None)
 
         if isinstance(source, (bytes, bytearray, memoryview)):
             added = yield from add(data_b64=b64encode(source).decode())
@@ -309,7 +306,7 @@ class RoomState:
             added = yield from (add_copy(self.call, path, copy == "required") if copy else add(path=path))
             name = Path(source).name if name is None else name
         file = {"name": name or "", **{field: added[field] for field in ("size", "hash", "ticket")}}
-        if added.get("files"):  # An older sidecar lacks the field.
+        if added.get("files"):
             file["files"] = added["files"]
         if "copied" in added:
             file["copied"] = added["copied"]
@@ -321,8 +318,7 @@ class RoomState:
 
     def file_usage(self) -> Steps[Json]:
         """Return what the room's files take."""
-        usage = yield from self.call("blob.usage")
-        return {"trash_bytes": 0, **usage}  # Version 0.3.0 has no trash.
+        return self.call("blob.usage")
 
     def fetch(
         self,
@@ -344,7 +340,7 @@ class RoomState:
         params = {"ticket": file["ticket"], "max_bytes": file["size"], "path": target, "overwrite": overwrite}
         self._node.on_progress.append(hear)
         try:
-            got = yield from get_file(self.call, params, file.get("name"), wait, lambda: self.why_over)
+            got = yield from get_file(self.call, params, file.get("name"), wait)
         finally:
             self._node.on_progress.remove(hear)
         if on_progress:  # The answer can overtake the last event.
@@ -362,8 +358,8 @@ class RoomState:
         yield from self.shared.writing.pass_by()
         self.require_joined()
         try:
-            with needs_dry_run():  # `call` would join a topic again that was left past the room.
-                told: Json = yield Call("topic.leave", {"topic_id": self.id, "dry_run": True})
+            # `call` would join a topic again that was left past the room.
+            told: Json = yield Call("topic.leave", {"topic_id": self.id, "dry_run": True})
         except RpcError as error:
             if error.kind != "unknown_topic":
                 raise
@@ -449,7 +445,7 @@ class RoomState:
 
     def _ask(self, method: str, **params: Any) -> Steps[Any]:
         yield from self._node.begin_loops(self)
-        return (yield from explaining_older(self.call(method, **params)))
+        return (yield from self.call(method, **params))
 
     def _count(self, filters: Json, read: Mapping[str, int] | None, others_only: bool) -> Steps[Any]:
         params = {**filters, "read": dict(read) if read else None, "others_only": others_only}
@@ -500,7 +496,4 @@ class RoomState:
         if "note" in sent:
             LOG.warning("%s", sent["note"])
         self.loops.sent(sent)
-        if self._node.is_older:
-            echo = {"ts_ms": int(time.time() * 1000), "author": self._node.id, "payload_b64": payload_b64}
-            self.loops.pass_on({**echo, **sent})
         return Sent(sent["message_id"], sent["state"])

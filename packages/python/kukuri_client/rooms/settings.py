@@ -24,10 +24,8 @@ class Settings:
     max_message_bytes: int
 
 
-def settings_of(topic: Json) -> Settings | None:
-    """Read a row of ``topic.list``. Return None for that of an older sidecar."""
-    if "history" not in topic:
-        return None
+def settings_of(topic: Json) -> Settings:
+    """Read a row of ``topic.list``."""
     return Settings(
         history=topic["history"] or False,
         state=topic["shared_state"] or False,

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Any, Protocol
 from weakref import WeakSet
 
-from kukuri_client.errors import RpcError, is_unknown
+from kukuri_client.errors import RpcError
 from kukuri_client.rooms.checks import Checks
 from kukuri_client.rooms.steps import Steps
 from kukuri_client.rooms.values import Entry, decode, encode
@@ -21,7 +21,6 @@ from kukuri_client.session import Json
 PAGE_ENTRIES = 1000  # as many as `state.list` gives
 NAME_KEY = ".kukuri/name"
 NAME_KEYS = re.compile(r"(~[0-9a-f]{64}/)?\.kukuri/name")  # The application does not see these.
-OLDER = "this sidecar is older than shared state: update it"
 FULL = 'this member cannot hold all of a room\'s shared state: join with a larger state={"max_bytes": …}'
 
 LOG = logging.getLogger("kukuri")
@@ -165,9 +164,7 @@ class SharedMap:
         try:
             return (yield from call(method, **params))
         except RpcError as error:
-            if error.kind == "method_not_found":
-                error.args = (f"{error}; {OLDER}",)
-            elif error.kind == "mode_mismatch" and self._room.access != "keeper":
+            if error.kind == "mode_mismatch" and self._room.access != "keeper":
                 error.args = (f"{error}; join the room with state=True",)
             elif error.kind == "message_too_large" and "key" in params:
                 # An unreadable request gets the limit of all topics.
@@ -202,12 +199,6 @@ class SharedMap:
         value = None if is_deleted else decode(b64decode(told["value_b64"]))
         author, person = told["author"], told.get("person")
         return Entry(told["key"], value, author, told["time_ms"], author == self._node.id, is_deleted, person)
-
-
-def explain_join(error: RpcError) -> None:
-    """Add what to do to the error of a ``topic.join`` whose ``state`` an older sidecar has refused."""
-    if is_unknown(error, "state"):
-        error.args = (f"{error}; {OLDER}",)
 
 
 def _checked(key: str) -> str:

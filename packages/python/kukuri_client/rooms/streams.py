@@ -17,8 +17,7 @@ from kukuri_client.rooms.steps import Call, Start, Steps, Until
 from kukuri_client.rooms.values import Member
 from kukuri_client.session import Json
 
-STREAM_TYPES = ("stream.*",)  # A pattern, as an older sidecar refuses a type that it does not know.
-OLDER = "the sidecar is older than this client, so it has no streams: update it"
+STREAM_TYPES = ("stream.*",)
 
 Place = Union[int, str, "os.PathLike[str]"]
 
@@ -149,7 +148,7 @@ class Streams:
             for connection in one["connections"] if end._key == self._key_of(one) else ():
                 if connection["source_port"] == source_port:
                     return Caller(connection["endpoint_id"], connection["person"])
-        return ended if source_port in listed.get("ended_ports", ()) else None
+        return ended if source_port in listed["ended_ports"] else None
 
     def restore(self) -> Steps[None]:
         """Open again what the sidecar has lost, by a restart or by a ``topic.leave`` past the room."""
@@ -192,12 +191,7 @@ class Streams:
         return self._node.latest_run, told["stream"]
 
     def _open(self, end: End) -> Steps[None]:
-        try:
-            opened = yield Call(end._method, {"topic_id": self._room.id, **end._params})
-        except RpcError as error:
-            if error.kind == "method_not_found":
-                error.args = (OLDER,)
-            raise
+        opened = yield Call(end._method, {"topic_id": self._room.id, **end._params})
         end._key = self._key_of(opened)
         if opened.get("port"):  # The next process takes the same one.
             end._params["port"] = opened["port"]

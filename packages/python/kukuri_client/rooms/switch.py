@@ -46,7 +46,7 @@ class Switch:
         """Ask the sidecar, whose configuration or a ``call`` may have moved the switch."""
 
         def work() -> Steps[None]:
-            self._show((yield Call("node.info", {})).get("working_offline", False))
+            self._show((yield Call("node.info", {}))["working_offline"])
 
         with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):  # The next process sends an event.
             yield from self._turn.take(work())

@@ -1,1 +1,0 @@
-../../../packages/node/older.mjs
