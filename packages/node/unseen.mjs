@@ -95,7 +95,8 @@ export class Unseen {
     for (let next; !(next = await this.#watch.next()).done; ) {
       const seen = this.#reached.splice(0);
       for (const write of seen) this.drop(write);
-      onView(next.value, seen.flat());
+      // A watch without `changes` gives whole views.
+      onView(Array.isArray(next.value) ? { isAll: true, entries: next.value } : next.value, seen.flat());
     }
   }
 }

@@ -158,6 +158,7 @@ def test_what_the_disk_lacks_is_a_gap_unless_only_a_retraction_explains_it(is_lo
     room.open()
     room.from_disk(1)
     room.from_disk(2)
+    room.loops.caught_up({"cursors": [ROOMS, LOOPS]}, 1)
     room.live(3)
     assert (room.rest(), room.gaps) == ([1, 2, 3], [1] * is_lowered)
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { test } from "node:test";
 
-import { findSidecar } from "../find.mjs";
+import { findSidecar } from "../client.mjs";
 
 const name = process.platform === "win32" ? "kukuri-sidecar.exe" : "kukuri-sidecar";
 const FROZEN = "\x7fELF…MEI\x0c\x0b\x0a\x0b\x0e…";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { LineSplitter } from "../lines.mjs";
+import { LineSplitter } from "../lines.cjs";
 
 const cut = (text, ...borders) => {
   const bytes = Buffer.from(text);

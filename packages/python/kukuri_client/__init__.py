@@ -16,12 +16,10 @@ from kukuri_client.feed import MAX_WAITING_EVENTS, RestartedEvent
 from kukuri_client.find import find_sidecar
 from kukuri_client.keep import KeptSidecar
 from kukuri_client.kukuri import Kukuri, Messages, Room
-from kukuri_client.launch import GRACE_S as GRACE_S
 from kukuri_client.names import tidy_name
 from kukuri_client.network import TestNetwork
 from kukuri_client.notifications import Notifications
 from kukuri_client.provide import Provider
-from kukuri_client.restarts import FIRST_PAUSE_S as FIRST_PAUSE_S
 from kukuri_client.rooms.account import (
     AccountDevice,
     AccountInfo,
@@ -51,7 +49,6 @@ from kukuri_client.rooms.values import (
     SentPrivate,
     Synced,
 )
-from kukuri_client.session import TIMEOUT_S as TIMEOUT_S
 from kukuri_client.session import Json as Json
 from kukuri_client.state import State, Watch
 from kukuri_client.streams import Exposed, Forward

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from kukuri_client.feed import MAX_WAITING_EVENTS as MAX_WAITING_EVENTS
 from kukuri_client.feed import Feed
 from kukuri_client.waiting import Waiters
 

@@ -1,1 +1,0 @@
-export { RpcError, SidecarExit } from "./client.mjs";

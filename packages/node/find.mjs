@@ -1,1 +1,0 @@
-export { findSidecar } from "./client.mjs";

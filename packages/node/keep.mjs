@@ -1,1 +1,0 @@
-export { KeptSidecar } from "./client.mjs";

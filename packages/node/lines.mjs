@@ -1,1 +1,0 @@
-export { LineSplitter } from "./lines.cjs";

@@ -1,1 +1,0 @@
-export { provide } from "./provide.cjs";

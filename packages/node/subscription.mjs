@@ -1,1 +1,0 @@
-export { Subscription } from "./subscription.cjs";
