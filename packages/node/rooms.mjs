@@ -438,6 +438,7 @@ export class Rooms {
           this.#progress.add(listener);
           return () => this.#progress.delete(listener);
         },
+        isJoined: () => !this.#isClosed && this.#joined.get(topic_id) === entry,
         leave: (forget, removeFiles) =>
           this.#inTurn(async () => {
             if (forget && this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");

@@ -40,8 +40,8 @@ const shownRoom = (topic) => ({
   hasState: Boolean(topic.shared_state),
 });
 
-/** @param {Row} group */
-const moderationOf = ({ hidden, join_requests, ...group }) => ({
+/** A room that is no group has none of these. @param {Row} group */
+const moderationOf = ({ hidden = [], join_requests = [], ...group }) => ({
   ...pick(group, "admins_only awaits_approval request join_requests_full"),
   hidden,
   join_requests: join_requests.map((/** @type {Row} */ one) => pick(one, "endpoint_id greeting")),

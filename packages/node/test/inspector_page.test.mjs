@@ -10,10 +10,9 @@ import { after, test } from "node:test";
 import { build, createLogger, createServer } from "vite";
 
 import { startBrowser } from "../testing/chromium.mjs";
-import { ask, OPTIONS, startPlugin, subscriptions, watch } from "../testing/inspected.mjs";
+import { OPTIONS, startPlugin, subscriptions } from "../testing/inspected.mjs";
 import { until } from "../testing/ports.mjs";
-import { makeProject, REPOSITORY } from "../testing/project.mjs";
-import { python } from "../testing/real_sidecar.mjs";
+import { makeProject } from "../testing/project.mjs";
 
 const LIMIT = { timeout: 480_000 };
 const HOSTILE = '<script>window.hacked = 1</script><img src="x" onerror="window.hacked = 1">';
