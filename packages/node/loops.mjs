@@ -186,7 +186,7 @@ export class Loops {
     else if (!this.#cursors.some((one) => isSame(one, from))) return;
     // The next cursor repeats what is stored, unless the store has died with the process.
     else if (entry.stored && (this.#node.hasProfile || run === this.#cursors.at(-1).run)) return;
-    await this.#pass(entry);
+    await this.pass(entry);
   }
 
   /** Takes a `topic.caught_up` of the process `run`. */
@@ -196,7 +196,7 @@ export class Loops {
   }
 
   /** Hands an entry of the room's cursor to the loops. */
-  async #pass(entry) {
+  async pass(entry) {
     const { stored } = entry;
     this.#showAgain(entry);
     const message = entry.kind === "retraction" ? this.#retract(entry) : this.#room.message(entry, this.#position);
@@ -215,10 +215,10 @@ export class Loops {
     for (const { reader, filter } of this.#loops) if (!filter && reader.bytes > mostBytes) await reader.hasRoom(mostBytes);
   }
 
-  /** Hands a message to this member alone to the loops, as `#pass` does. Returns null if no loop will get it. */
+  /** Hands a message to this member alone to the loops, as `pass` does. Returns null if no loop will get it. */
   passDirect(entry) {
     if (this.#isOver || !(this.#early || [...this.#loops].some((loop) => !loop.filter))) return null;
-    return this.#pass(entry);
+    return this.pass(entry);
   }
 
   end(error) {
