@@ -125,7 +125,7 @@ test("a subdocument is warned of, and travels in a room of its own", LIMIT, asyn
   await until(() => text.toString() === "tea");
 });
 
-test("a read-only member reads without errors, and a refused edit waits until the ruling is lifted", { ...LIMIT, skip: Boolean(release) }, async (t) => {
+test("a read-only member reads without errors, and a refused edit waits until the ruling is lifted", LIMIT, async (t) => {
   const group = await ada.create("ruled");
   const room = await admit(group);
   await group.setReadOnly(room.person);

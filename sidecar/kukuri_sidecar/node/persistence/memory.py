@@ -37,7 +37,7 @@ from kukuri_sidecar.wire.relay_url import canonical_relay_url
 TOPICS_FILE = "topics.json"
 # Private topics have a file of their own, as it holds their keys.
 PRIVATE_TOPICS_FILE = "private-topics.json"
-GROUPS_FILE = "groups.json"  # And they would take a group's member for a private topic's keeper.
+GROUPS_FILE = "groups.json"
 TRACES_FILE = "topic-traces.json"
 PEERS_FILE = "peers.json"
 HINTS_FILE = "peer-hints.json"
