@@ -8,6 +8,7 @@ import pytest
 
 from kukuri_sidecar.errors import InvalidConfig
 from kukuri_sidecar.node.config.file import ConfigFile
+from kukuri_sidecar.node.config.layers import closest_field
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.config.sources import from_environment
 from kukuri_sidecar.node.storage.profile import Profile
@@ -98,3 +99,7 @@ async def test_a_host_with_a_file_in_camel_case_is_refused_and_sends_nothing(tmp
                 await host.call("initialize", api_version=1, ephemeral=True, config=config)
             assert caught.value.kind == "invalid_config"
         assert space.datagrams() == []
+
+
+def test_a_guess_does_not_rest_on_the_name_of_the_section():
+    assert (closest_field("relay.only"), closest_field("relay.url")) == (None, "relay.urls")
