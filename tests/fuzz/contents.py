@@ -266,7 +266,7 @@ def content_seeds() -> dict[str, list[bytes]]:
             str(one).encode() for one in (Position(1, 2), Position(1, 2, 3, bytes(46), True, changed=4))
         ],
         "backup_amounts": [
-            msgspec.json.encode(archive._Manifest(archive.VERSION, summary)),
+            msgspec.json.encode(archive._Manifest(archive.FORMAT, summary)),
             msgspec.json.encode(held),
             msgspec.msgpack.encode(Record(_ID, b"a", bytes(8), held, ())),
         ],

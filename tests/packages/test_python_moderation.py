@@ -32,7 +32,7 @@ def club(client="blocking", **more):
 
 
 def codes(warning):
-    return [one.code for one in warning.notes]
+    return [one.code for one in warning.notes] if warning else []
 
 
 def refused(call, *arguments, **options):

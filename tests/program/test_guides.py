@@ -21,7 +21,9 @@ GUIDES_AND_EXAMPLES = (
     "host-example/*/src/**/*.ts",
     "host-example/*/src/**/*.rs",
 )
-JOIN_ARGUMENTS = re.compile(r'"topic\.join",(?! \{ \.\.\.attempt|\s*")([^)}]*)')  # Rooms build theirs.
+JOIN_ARGUMENTS = re.compile(
+    r'"topic\.join",(?! \{ \.\.\.(?:attempt|params, follow)|\s*")([^)}]*)'
+)  # Rooms build theirs.
 
 
 def test_only_the_example_that_talks_to_rust_joins_unsigned() -> None:

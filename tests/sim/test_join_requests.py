@@ -106,7 +106,7 @@ async def test_admin_and_applicant_never_meet_and_a_keeper_is_killed_between_the
     keeper, line = await add_keeper(town, ada, topic)
     made = await ada.call("topic.invite", topic_id=topic, approval=True)
     link = made["invitation"]
-    assert "check that the group's keeper" in made["note"]
+    assert "needs_updated_keeper" not in [one["code"] for one in made["notes"]]
     assert [one.endpoint_id.hex() for one in decode_invitation(link).hints] == [ada.id, keeper.id]
     await ada.quit()
     await ben.quit()
