@@ -258,6 +258,7 @@ async def test_its_edits_read_marks_and_private_files_open(tmp_path, is_killed):
         await old.wait("topic.message", message_id=(await say(ben, topic, LATER))["message_id"])
         await old.call("topic.mark_read", topic_id=topic)
         await old.wait("topic.message", message_id=(await say(ben, topic, NOTE))["message_id"])
+        await ben.call("topic.sync", topic_id=topic, sent=True)  # A kill loses what has only just arrived.
         file = await share_private(old, topic, to_ben, b"for Ben")
         if is_killed:
             await kill(old)
