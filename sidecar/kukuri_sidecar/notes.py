@@ -46,7 +46,6 @@ NoteCode = Literal[
     "device_unanswered",
     "device_unreached",
     "earlier_backup_kept",
-    "enrolment_not_remembered",
     "fetch_failed",
     "file_unfetched",
     "file_unfetched_unlisted",

@@ -154,7 +154,14 @@ async def test_a_key_is_erased_before_the_answer(tmp_path, case):
             file.read_text().replace(KEY.hex()[:3], "?", 1), "utf-16"
         )
         file.write_text(file.read_text()[:-3])
-    async with killed(tmp_path, persist_peers=case not in ("not restored", "both")) as ada:
+    if case in ("not restored", "both"):
+        async with killed(tmp_path) as ada:  # A public topic comes first, and so takes the only place.
+            filler = await join(ada, topic="filler", remember=True)
+    limits = {"topics": 1 if case in ("not restored", "both") else 2}
+    async with killed(tmp_path, limits=limits) as ada:
+        if case in ("not restored", "both"):
+            assert await listed(ada) == [filler]
+            await ada.call("topic.leave", topic_id=filler)
         if case == "persist_peers off":
             await ada.call("config.set", patch={"persist_peers": False})
         if case in ("forgotten", "both"):
@@ -184,7 +191,7 @@ async def test_remember_is_saved_before_the_answer_or_says_why_not(tmp_path):
         paused = await join(ada, topic="paused", remember=True)
         await ada.call("topic.leave", topic_id=paused, forget=False)
     async with killed(tmp_path, persist_peers=False) as ada:
-        assert "persist_peers" in await unsaved(ada, "off")
+        assert (await ada.call("topic.join", topic="off", remember=True))["remembered"]
         await ada.call("config.set", patch={"persist_peers": True})
         file, aside = tmp_path / "topics.json", tmp_path / "aside"
         file.rename(aside)

@@ -152,10 +152,8 @@ RULES = [
 ]
 
 
-def needs_note(person: Person, room: str, by: str, options: Json) -> str | None:
+def needs_note(person: Person, room: str, by: str) -> str | None:
     """Return what a join must warn of."""
-    if options.get("remember") and not person.persists:
-        return "the room is not remembered"
     namesake = person.seats.get("staff")
     if (room, by) == ("staff without password", "name") and namesake and namesake.access == "private":
         return "a private room has the same name"

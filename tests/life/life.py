@@ -114,7 +114,7 @@ class Life:
         if not was_open:
             seat.begin_loop(resumes=resumes)
         self._apply(who, room, options, limits if "invitation" in by and not was_open else None)
-        if not joined["note"] and (reason := judge.needs_note(person, room, by, options)):
+        if not joined["note"] and (reason := judge.needs_note(person, room, by)):
             self._fault("joins_warn", f"{who} gets no note that {reason}")
         self._invite(person, room)
 
@@ -287,11 +287,11 @@ class Life:
     def _start(self, who: str, persist_peers: bool) -> None:
         self.hosts[who].start(self._config | {"persist_peers": persist_peers})
         self._slowness = max(self._slowness, self.hosts[who].slowness)
-        self.model.people[who].come_online(persists=persist_peers)
+        self.model.people[who].come_online()
 
     def _apply(self, who: str, room: str, options: Json, invited_limits: Json | None = None) -> None:
         person = self.model.people[who]
-        person.seats[room].apply(options, invited_limits, time.monotonic(), persists=person.persists)
+        person.seats[room].apply(options, invited_limits, time.monotonic())
 
     def _join(
         self, host: Host, room: str, by: str, invitation: str | None, options: Json, positions: Json

@@ -42,7 +42,7 @@ class Seat:
     has_state: bool = False
     written: dict[str, int] = field(default_factory=dict)  # key -> the latest write that it must know
 
-    def apply(self, options: Json, invited_limits: Json | None, now: float, *, persists: bool) -> None:
+    def apply(self, options: Json, invited_limits: Json | None, now: float) -> None:
         """Take over the options of a join. What they leave out stays."""
         self.remember = options.get("remember", self.remember)
         if self.access != "keeper":
@@ -61,7 +61,7 @@ class Seat:
             self.retracted = set()  # A retraction may have grown too old, and its message now fits again.
         if options.get("remember") is False:
             self.saved = None
-        elif self.remember and persists:
+        elif self.remember:
             self.saved = self.me, self.has_history
 
     def begin_loop(self, *, resumes: bool) -> None:
@@ -95,17 +95,16 @@ class Person:
     role: str
     language: str
     is_online: bool = False
-    persists: bool = True  # `persist_peers`: without it, a run neither restores nor saves rooms
     seats: dict[str, Seat] = field(default_factory=dict)  # by room
 
     @property
     def open_seats(self) -> dict[str, Seat]:
         return {room: seat for room, seat in self.seats.items() if seat.is_open and self.is_online}
 
-    def come_online(self, *, persists: bool) -> None:
-        self.is_online, self.persists = True, persists
+    def come_online(self) -> None:
+        self.is_online = True
         for seat in self.seats.values():
-            seat.is_open = seat.remember = persists and seat.saved is not None
+            seat.is_open = seat.remember = seat.saved is not None
             seat.me, seat.has_history = seat.saved if seat.is_open else ({}, False)
 
     def outcomes(self, room: str, offered: str) -> set[str]:

@@ -130,7 +130,9 @@ class Node:
             has_record=self.discovery.shows_relay,
             on_found=self.discovery.note_latency,
         )
-        self.topics = topics = Topics(context, peers, local.peer_data, self.rendezvous, state.traces)
+        self.topics = topics = Topics(
+            context, peers, local.peer_data, self.rendezvous, state.traces, state.unrestored
+        )
         self.disk, sender = add(Disk(state.profile)), HistorySender(context, peers)
         self.history = add(History(context, peers, topics, self.disk, sender))
         self.shared_states = add(SharedStates(context, peers, topics, self.disk, sender))

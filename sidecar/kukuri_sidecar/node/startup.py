@@ -25,7 +25,7 @@ from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.hardening import harden
 from kukuri_sidecar.node.storage.location import naming, open_default
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.storage.usual_key import check_key
+from kukuri_sidecar.node.storage.usual_key import check_key, require_usual_key
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.node.topics.traces import Traces
 
@@ -81,7 +81,7 @@ async def wait_for_profile(options: NodeOptions) -> Profile | None:
 def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     """Validate the configuration, then load the secret key and the saved state.
 
-    Blocks on the disk when there is a profile. Raises InvalidConfig, IdentityCorrupt or StorageError.
+    Blocks if there is a profile. Raises InvalidConfig, HostIdentity, IdentityCorrupt or StorageError.
     """
     harden()
     settings = Settings(
@@ -95,6 +95,8 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     if not options.is_server:  # A server is meant to be found, and usually bound to its public address.
         warnings += exposure_warnings(settings.effective)
     warnings += interface_warnings(config)
+    if profile and options.secret_key_seed is None:
+        require_usual_key(profile)
     if profile:
         profile.note_format()
     if profile and options.storage_key:
@@ -107,9 +109,8 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     files = Memory(profile) if profile else None
     memory = files if config.persist_peers else None
     saved_topics = files.topics() if files else []
-    topics = [topic for topic in saved_topics if memory or topic.group]
     traces = _traces(profile, files, saved_topics) if profile and files else Traces()
-    peers = memory.peers(wall_ms(), members_of(topics)) if memory else []
+    peers = memory.peers(wall_ms(), members_of(saved_topics)) if memory else []
     hints = memory.hints() if memory else []
     records = memory.records() if memory else []
     opinions = memory.opinions() if memory else []
@@ -121,7 +122,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     warnings += profile.exposure() if profile else []
     if profile:
         warnings += check_key(profile, secret.endpoint_id, origin, has_topics=bool(saved_topics))
-    most, (homes, topics) = config.limits.topics, split_homes(topics)
+    most, (homes, topics) = config.limits.topics, split_homes(saved_topics)
     if len(topics) > most:
         warnings.append(f"{len(topics) - most} remembered topics are not joined: limits.topics is {most}")
         topics = topics[:most]
@@ -154,6 +155,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         traces=traces,
         kept=tuple(dict.fromkeys(kept)),
         is_server=options.is_server,
+        is_ephemeral=options.ephemeral,
     )
 
 

@@ -117,6 +117,8 @@ def _examine(arguments: argparse.Namespace, visits: Sequence[Visit], results: di
     try:
         return _diagnose(arguments, options, visits, on_event)
     except RpcError as exc:
+        if exc.kind == "host_identity":  # Only the app has this profile's key, which is no fault.
+            return _diagnose(arguments, _temporary(arguments), visits, on_event)
         first = _start_error(exc)
     try:
         answer = _diagnose(arguments, _temporary(arguments), visits, on_event)

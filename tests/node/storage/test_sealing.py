@@ -14,7 +14,14 @@ import pytest
 
 from kits.backup_kit import night, quiet
 from kits.sealing_kit import KEY, OTHER_KEY, files_of, revealing
-from kukuri_sidecar.errors import IdentityCorrupt, InvalidParams, ProfileInUse, ProfileLocked, StorageError
+from kukuri_sidecar.errors import (
+    HostIdentity,
+    IdentityCorrupt,
+    InvalidParams,
+    ProfileInUse,
+    ProfileLocked,
+    StorageError,
+)
 from kukuri_sidecar.node.backup.archive import Member, packed
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.backup.summary import summary
@@ -323,13 +330,12 @@ WITHOUT, ANOTHER, BESIDE = "without its usual key", "is not the key", "in plain"
     ("has_file", "key", "starts"),
     [
         (False, None, [(SEED,), (SEED,), (ROOM_KEY, ANOTHER), (ROOM_KEY,)]),
-        (False, None, [(SEED,), (None, WITHOUT), (None, WITHOUT), (SEED, BESIDE)]),
         (False, None, [(None, WITHOUT), (None,)]),
         (True, None, [(SEED, BESIDE), (None,)]),
         (True, None, [(ROOM_KEY, ANOTHER, BESIDE)]),
         (True, KEY, [(SEED,)]),
     ],
-    ids=["another", "none", "none, no note", "moved to the host", "not the file's", "sealed"],
+    ids=["another", "none, no note", "moved to the host", "not the file's", "sealed"],
 )
 def test_a_change_of_the_devices_key_is_warned_of(plain, has_file, key, starts):
     if not has_file:
@@ -337,3 +343,14 @@ def test_a_change_of_the_devices_key_is_warned_of(plain, has_file, key, starts):
     for seed, *wanted in starts:
         warnings = start(plain, key, seed).opened.warnings
         assert all(words in one for words, one in zip(wanted, warnings, strict=True))
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+def test_a_profile_goes_without_the_hosts_key_only_once_its_note_is_deleted(plain, has_file):
+    if not has_file:
+        (plain / "identity.json").unlink()
+    start(plain, None, ROOM_KEY)
+    with pytest.raises(HostIdentity, match=r"delete host-key\.id"):
+        start(plain, None, None)
+    (plain / "host-key.id").unlink()
+    assert start(plain, None, None).secret.seed != ROOM_KEY

@@ -88,8 +88,9 @@ class Laptop:
     async def start(self):
         self.town.install(self.program)  # A test may have changed it, for an upgrade or a downgrade.
         self.sidecar = sidecar = Sidecar(self)
+        chosen = {"ephemeral": self._profile is None} | self.options
         options = self.program.module("node.startup").NodeOptions(
-            data_dir=self._profile, secret_key_seed=self._seed, config=self.config, **self.options
+            data_dir=self._profile, secret_key_seed=self._seed, config=self.config, **chosen
         )
         with self._running():
             sidecar.node = await self.program.module("node.node").Node.open(options, self._emit)

@@ -609,7 +609,8 @@ class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         bool,
         Meta(
             description="Store in the profile the known peers for 30 days, the settings of `peer.set`, and "
-            "topics joined with `remember`. Their members and peers connected with `persist` do not expire."
+            "the members of topics joined with `remember`. Those members and peers connected with `persist` "
+            "do not expire."
         ),
     ] = True
     max_peers: Annotated[

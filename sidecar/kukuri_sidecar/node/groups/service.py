@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
@@ -11,7 +12,7 @@ import anyio
 from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import NeighborDownReason, Standing
-from kukuri_sidecar.errors import ModeMismatch
+from kukuri_sidecar.errors import ModeMismatch, StorageError
 from kukuri_sidecar.node.groups.names import log_name, requests_name
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -105,9 +106,14 @@ class Groups(Service):
         enrolling = len(group.log.entries) if enrols else None
         try:
             request = JoinRequest(topic_id, name, (), None, None, keys=group.keys, index=index)
-            return await self.topics.join(replace(request, enrolling=enrolling, no_keeper=no_keeper))
+            joined = await self.topics.join(replace(request, enrolling=enrolling, no_keeper=no_keeper))
         finally:
             del self.founded[topic_id]
+        if joined.unsaved:  # The owner's key would exist only in this process.
+            with suppress(StorageError):
+                await self.topics.leave(topic_id)
+            raise StorageError(f"the group was not made, as {joined.unsaved}", operation="write")
+        return joined
 
     async def stop(self, deadline: float) -> None:
         """Wait for the records that are being saved."""

@@ -141,6 +141,6 @@ class Autosave(Service):
 
     def configure(self, config: Config) -> None:
         """Apply the options that control whether known peers and the DHT routing table are saved."""
-        self.keeper.is_on = self.topics.is_on = config.persist_peers
+        self.keeper.is_on = self.topics.saves_members = config.persist_peers
         self.dht_memory.is_on = config.dht.persist_table
         self.dht_memory.moved(config.dht.bootstrap_nodes)

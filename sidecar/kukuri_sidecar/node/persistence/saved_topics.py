@@ -7,6 +7,7 @@ from base64 import b64encode
 from collections.abc import Iterable
 
 import anyio
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import StorageError
@@ -23,7 +24,7 @@ class SavedTopics:
     """Owns the entries of the topic files. One that was not restored stays until its topic is left."""
 
     def __init__(self, memory: Memory, topics: Topics, entries: Iterable[RememberedTopic]) -> None:
-        self.is_on = True  # While False, entries are only removed, except those of groups.
+        self.saves_members = True  # While False, only the entries of groups get new members.
         self.is_running = False  # Before the start and after the stop, the node's topics are incomplete.
         self.topics = topics
         self.entries = {entry.topic_id: entry for entry in entries}
@@ -60,15 +61,21 @@ class SavedTopics:
         async with self._lock:
             if not self.is_running:
                 return
-            current = {one.topic_id: one for one in self.topics.remembered() if self.is_on or one.group}
+            current = {one.topic_id: self._to_save(one) for one in self.topics.remembered()}
             self.entries |= current
             entries, traces, dropped = list(self.entries.values()), list(self.topics.traces), self._dropped[:]
-            if self.is_on or current or dropped:
+            if self.saves_members or current or dropped:
                 await anyio.to_thread.run_sync(self._memory.save_topics, entries)
             if dropped:
                 await anyio.to_thread.run_sync(self._memory.scrub_topics, _secrets(dropped))
                 del self._dropped[: len(dropped)]
             await anyio.to_thread.run_sync(self._memory.save_traces, traces)
+
+    def _to_save(self, topic: RememberedTopic) -> RememberedTopic:
+        if self.saves_members or topic.group:
+            return topic
+        saved = self.entries.get(topic.topic_id)
+        return replace(topic, members=saved.members if saved else [], named=saved.named if saved else UNSET)
 
 
 class Saving(Part):
@@ -96,8 +103,6 @@ class Saving(Part):
         if is_changed or trace != self._trace or topic.unsaved:
             error = await files.try_write()
             self._trace, topic.unsaved = trace, trouble_of(error).value if error else None
-        if is_remembered and not files.is_on and not (topic.keys and topic.keys.is_group):
-            topic.unsaved = "persist_peers is off: turn it on in the configuration"
 
     async def erase(self) -> None:
         """Remove the entry with its secrets, and the trace."""

@@ -53,3 +53,10 @@ class StartupState(Struct, frozen=True, kw_only=True):
     wanted: tuple[EndpointId, ...] = ()  # peers that the application asked to connect to in this run
     kept: tuple[EndpointId, ...] = ()  # peers that the application asked us to dial after every restart
     is_server: bool = False
+    is_ephemeral: bool = False  # The host has asked for a node that remembers nothing.
+
+    @property
+    def unrestored(self) -> Sequence[RememberedTopic]:
+        """The saved topics for which ``limits.topics`` has no place."""
+        restored = {one.topic_id for one in self.topics}
+        return [one for one in self.saved_topics if one.topic_id not in restored]

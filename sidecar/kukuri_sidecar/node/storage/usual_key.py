@@ -1,11 +1,11 @@
-"""Warns when a profile whose key the host supplies is started as another device."""
+"""Keeps a profile whose key the host supplies from becoming another device by mistake."""
 
 from __future__ import annotations
 
 import os
 from contextlib import suppress
 
-from kukuri_sidecar.errors import IdentityCorrupt, StorageError
+from kukuri_sidecar.errors import HostIdentity, IdentityCorrupt, StorageError
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE, Origin, from_profile
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.wire.ids import EndpointId
@@ -21,21 +21,40 @@ PLAIN_KEY = (
 )
 
 
+def require_usual_key(profile: Profile) -> None:
+    """Raise HostIdentity if a start without a key from the host would make this another device. Blocks."""
+    noted = _noted_id(profile)
+    if noted is None:
+        return
+    if os.path.lexists(profile.path / IDENTITY_FILE) and _id_in_file(profile) == noted:
+        return
+    raise HostIdentity(
+        "this profile gets its key from the application, and would be another device without it: "
+        f"pass secret_key_hex again, or delete {HOST_ID_FILE} if you want that"
+    )
+
+
 def check_key(profile: Profile, endpoint_id: EndpointId, origin: Origin, *, has_topics: bool) -> list[str]:
     """Return warnings, and note the id of a key from the host. Blocks."""
-    noted, own = None, endpoint_id.hex().encode()
-    with suppress(StorageError):
-        noted = profile.read(HOST_ID_FILE)
     if origin != "host":
-        if noted not in (None, own):
-            return [f"{WITHOUT_KEY}, or delete {HOST_ID_FILE} if you want that"]
         # Released sidecars and backups have no such note.
         return [f"{WITHOUT_KEY}, or bring {IDENTITY_FILE} back"] * (origin == "created" and has_topics)
+    noted, own = _noted_id(profile), endpoint_id.hex().encode()
     usual, has_file = noted, os.path.lexists(profile.path / IDENTITY_FILE)
     if has_file and not noted:
         with suppress(IdentityCorrupt, StorageError):
-            usual = from_profile(profile)[0].endpoint_id.hex().encode()
+            usual = _id_in_file(profile)
     if noted != own:
         with suppress(StorageError):
             profile.write(HOST_ID_FILE, own)
     return [OTHER_KEY] * (usual not in (None, own)) + [PLAIN_KEY] * (has_file and not profile.storage_key)
+
+
+def _noted_id(profile: Profile) -> bytes | None:
+    with suppress(StorageError):
+        return profile.read(HOST_ID_FILE)
+    return None
+
+
+def _id_in_file(profile: Profile) -> bytes:
+    return from_profile(profile)[0].endpoint_id.hex().encode()

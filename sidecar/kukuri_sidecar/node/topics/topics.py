@@ -112,8 +112,9 @@ class Topics(Service):
         own_data: Callable[[], bytes],
         rendezvous: Rendezvous | None = None,
         traces: Traces | None = None,
+        unrestored: Sequence[RememberedTopic] = (),
     ) -> None:
-        """``own_data`` returns our encoded addresses."""
+        """``own_data`` returns our encoded addresses. ``unrestored`` are saved, but beyond the limit."""
         config, timer_queue = context.config, context.timer_queue
         self._context = context
         self._own_data = own_data
@@ -124,6 +125,7 @@ class Topics(Service):
         self._topics: dict[TopicId, Topic] = {}
         # Topics that were left with ``forget=False``; a later join resumes them with their settings.
         self._paused: dict[TopicId, Topic] = {}
+        self._unrestored = {one.id: one for one in unrestored if not one.is_left}
         self._locks: WeakValueDictionary[TopicId, anyio.Lock] = WeakValueDictionary()
         self.hidden: TopicId | None = None  # The home of an account, which the host neither sees nor names.
         self.counters = TopicTotals()
@@ -201,6 +203,7 @@ class Topics(Service):
         Raises the errors of ``settle``, and LimitReached if the join would exceed ``limits.topics``.
         """
         async with self._lock_of(request.topic_id):
+            await self._restore_for(request)
             known, trace = self.find(request.topic_id), self.traces.of(request.topic_id)
             before, is_running = known.settings if known else None, request.topic_id in self._topics
             settings = settle(request, before, trace, self._config, is_running=is_running)
@@ -426,6 +429,10 @@ class Topics(Service):
         topics = (self._topics | self._paused).values()
         return [RememberedTopic.of(topic) for topic in topics if topic.settings.remember or all_of_them]
 
+    def has_unrestored_group(self) -> bool:
+        """Return whether the profile has a group that ``limits.topics`` has kept out of this run."""
+        return any(one.group for one in self._unrestored.values())
+
     async def restore(self, remembered: RememberedTopic, *, remember: bool = True) -> None:
         """Restore a saved topic as joined or paused. Its saved members become join candidates."""
         self.open_saved(await self.load_saved(remembered, remember=remember), remembered)
@@ -516,6 +523,14 @@ class Topics(Service):
         """Return what keeps the joins and leaves of one topic in the order of the calls."""
         return self._locks.setdefault(topic_id, anyio.Lock(fast_acquire=True))
 
+    async def _restore_for(self, request: JoinRequest) -> None:
+        """Restore a saved topic beyond the limit, as joining it anew would overwrite its saved keys."""
+        if saved := self._unrestored.get(request.topic_id):
+            # A join that is refused must change nothing.
+            settle(request, saved.settings(), self.traces.of(saved.id), self._config, is_running=False)
+            await self.restore(replace(saved, is_paused=True))
+            del self._unrestored[saved.id]
+
     async def _load(self, known: Topic | None, settings: TopicSettings) -> Topic:
         """Return the topic, new unless it is ``known``, with what ``settings`` need from the disk."""
         topic = known or Topic(settings, self._context, map(self.parts.__getitem__, sorted(self.parts)))
@@ -587,6 +602,7 @@ class Topics(Service):
             self._context.emit(TopicStateEvent(topic_id.hex(), state.value, 0, None, None))
         if forget:
             topic.on_member(None)
+            self._unrestored.pop(topic_id, None)
             self.traces.forget(topic_id, is_private=topic.keys is not None)
             await topic.erase()
         else:

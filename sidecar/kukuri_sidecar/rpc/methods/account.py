@@ -32,7 +32,13 @@ from kukuri_sidecar.errors import (
 from kukuri_sidecar.events import AccountStanding, Unlocked
 from kukuri_sidecar.notes import Note, Notes, NoteText, noted
 from kukuri_sidecar.rpc.call import Call
-from kukuri_sidecar.rpc.methods.values import invalid, read_endpoint_id, read_peer, read_topic_id
+from kukuri_sidecar.rpc.methods.values import (
+    invalid,
+    read_endpoint_id,
+    read_peer,
+    read_topic_id,
+    require_profile,
+)
 from kukuri_sidecar.rpc.registry import rpc
 
 _ERRORS = (ModeMismatch, NotPermitted, *OUTSIDE_GROUP, StorageError)
@@ -241,9 +247,11 @@ class AccountResult(Result):
 async def account_create(call: Call, params: AccountCreateParams) -> AccountCreateResult:
     """Make an account, share this device's groups with it, and unlock it for ten minutes.
 
-    If this device has an account already, the error is `mode_mismatch`.
+    If this device has an account already, or has no profile and is not `ephemeral`, the error is
+    `mode_mismatch`.
     """
     node = call.server.node
+    require_profile(node, "an account")
     recovery = await node.accounts.create(private_messages=params.private_messages, name=params.name or "")
     return AccountCreateResult(recovery, *noted([None if node.autosave else _UNSAVED]))
 

@@ -131,7 +131,7 @@ async def identity_rotate(call: Call, params: IdentityRotateParams) -> IdentityR
     process with another key instead. If the node is in a group, the call fails with `mode_mismatch`.
     """
     require_own_key(call.server.node)
-    if call.server.node.groups.open:
+    if call.server.node.groups.open or call.server.node.topics.has_unrestored_group():
         raise ModeMismatch(
             "a new key would lock this node out of its groups or its account: leave them first"
         )

@@ -15,6 +15,7 @@ from kukuri_sidecar import __version__
 from kukuri_sidecar.common_types import API_VERSION, EndpointIdHex, Identity, Params, Result
 from kukuri_sidecar.errors import (
     AlreadyInitialized,
+    HostIdentity,
     IdentityCorrupt,
     InvalidConfig,
     ProfileInUse,
@@ -198,6 +199,7 @@ class PingResult(Result):
         ProfileInUse,
         ProfileLocked,
         ProfileTooNew,
+        HostIdentity,
         IdentityCorrupt,
         StorageError,
     ),

@@ -7,11 +7,12 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from kukuri_sidecar.errors import DecodeError, InvalidParams, InvalidPeer
+from kukuri_sidecar.errors import DecodeError, InvalidParams, InvalidPeer, ModeMismatch
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from kukuri_sidecar.node.node import Node
     from kukuri_sidecar.wire.addr import PeerHint
     from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -138,3 +139,12 @@ def page_of(
     rest = sorted((item for item in items if key(item) > after), key=key)
     page = rest[:limit]
     return page, key(page[-1]).hex() if len(rest) > limit else None
+
+
+def require_profile(node: Node, what: str) -> None:
+    """Raise ModeMismatch if new keys would end with the process, unless the host has asked for that."""
+    if node.profile is None and not node.startup.is_ephemeral:
+        raise ModeMismatch(
+            f"the keys of {what} would be lost when this process ends, as `secret_key_hex` alone gives no "
+            "profile: initialize with `data_dir`, or with `ephemeral: true` if you want that"
+        )
