@@ -191,6 +191,19 @@ async def test_another_identity_goes_on_with_everything_else(tmp_path: Path) -> 
             assert (await again.initialize(data_dir=str(tmp_path)))["endpoint_id"] == rotated["endpoint_id"]
 
 
+async def test_the_files_of_an_ephemeral_node_outlast_a_rotation_but_not_the_exit(tmp_path: Path) -> None:
+    (source := tmp_path / "photo").write_bytes(data := bytes(range(256)) * 400)
+    async with node() as host:
+        added = await host.call("blob.add", path=str(source), copy=True)
+        source.unlink()
+        await host.call("identity.rotate")
+        await host.call("identity.rotate")
+        stored = Path((await host.call("blob.get", hash=added["hash"]))["path"])
+        assert stored.read_bytes() == data
+        await host.call("identity.rotate")
+    assert not stored.parent.exists()
+
+
 @pytest.mark.virtual
 async def test_a_key_of_the_host_is_not_ours_to_change() -> None:
     async with node(secret_key_hex="11" * 32) as host:

@@ -81,6 +81,13 @@ def test_doctor_works_beside_a_running_app(tmp_path: Path) -> None:
         assert run("watch", "--seconds", "1", "--data-dir", str(tmp_path)).returncode == 3
 
 
+def test_doctor_leaves_a_profile_alone_whose_key_the_app_supplies(tmp_path: Path) -> None:
+    (tmp_path / "host-key.id").write_text("11" * 32)
+    told = json.loads(run("doctor", "--json", "--data-dir", str(tmp_path)).stdout)
+    assert len(told["results"]) > 10
+    assert not (tmp_path / "identity.json").exists()
+
+
 @pytest.mark.long
 def test_doctor_names_a_port_that_is_taken(tmp_path: Path) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:

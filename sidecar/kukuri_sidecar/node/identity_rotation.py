@@ -64,6 +64,7 @@ async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> N
     node.profile = None  # the successor now owns the profile and will close it
     successor.history.adopt(node.history)
     successor.shared_states.adopt(node.shared_states)
+    successor.blobs.adopt(node.blobs)
     successor.requests.adopt(handlers)
     successor.streams.adopt(node.streams)
     return successor

@@ -25,6 +25,8 @@ from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.wire.ids import BlobHash, TopicId
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from kukuri_sidecar.net.quic import Connection
     from kukuri_sidecar.node.blobs.streams import Channel, Stream
     from kukuri_sidecar.node.blobs.transfers import Transfers
@@ -49,6 +51,7 @@ class Blobs(Service):
         self._topics = topics
         self._folder = profile.path / FOLDER if profile else None
         self._transfers: Transfers | None = None
+        self._inherited: Path | None = None
         # The endpoint starts before this service, and a getter may already be waiting for a restarted node.
         self._early: list[Stream] | None = []
         peers.serve(ALPN, self._accept, CONNECTIONS_PER_PEER)
@@ -64,10 +67,18 @@ class Blobs(Service):
             )
         return self._transfers
 
+    def adopt(self, former: Blobs) -> None:
+        """Keep the temporary store of the node that had our previous identity. Call it before ``run``."""
+        if former._transfers and not former._folder:
+            self._inherited = former._transfers.store.directory.hand_on()
+
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Hold the tasks of all transfers until cancelled."""
         try:
             async with anyio.create_task_group() as self._tasks:
+                if self._inherited:
+                    self.transfers.store.directory.adopt(self._inherited)
+                    await self.transfers.loaded()  # Only the files of known records are deleted at the end.
                 early, self._early = self._early or [], None
                 for stream in early:
                     self._on_stream(stream)

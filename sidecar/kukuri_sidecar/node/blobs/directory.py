@@ -97,6 +97,15 @@ class Directory:
             with suppress(OSError):
                 aliases.delete(aliases.all_in(self._folder, lambda one: one.name[:_HEX_CHARS] not in private))
 
+    def hand_on(self) -> Path | None:
+        """Return a temporary folder, if there is one yet, which ``close`` then leaves to its next owner."""
+        self.is_temporary = False
+        return self._folder
+
+    def adopt(self, folder: Path) -> None:
+        """Use the temporary folder that another store has handed on. Call it before reading."""
+        self._folder = folder
+
     def close(self) -> None:
         """Delete a temporary store, except for files that the host has put there."""
         if self.is_temporary and self._folder:

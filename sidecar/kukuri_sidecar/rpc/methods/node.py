@@ -121,8 +121,8 @@ async def identity_rotate(call: Call, params: IdentityRotateParams) -> IdentityR
     """Replace the node's key, and with it its endpoint id. This cannot be undone.
 
     The node leaves its topics and closes its connections, then rejoins and reconnects under the new id. It
-    keeps its configuration, topics and per-peer settings. Queued messages are reported as `failed`, running
-    requests fail with `cancelled`, and metrics reset to zero. A `node.changed` event also reports the new id.
+    keeps its configuration, topics, files and per-peer settings. Queued messages are reported as `failed`,
+    running requests fail with `cancelled`, and metrics reset to zero. `node.changed` also reports the new id.
 
     Old tickets stop working, and the records published under the old id expire. An observer can still link
     the two ids by their IP address.
