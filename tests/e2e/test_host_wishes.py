@@ -4,6 +4,7 @@ import json
 from contextlib import suppress
 from pathlib import Path
 
+import anyio
 import pytest
 
 from e2e.hosts import (
@@ -199,7 +200,7 @@ async def test_the_files_of_an_ephemeral_node_outlast_a_rotation_but_not_the_exi
         await host.call("identity.rotate")
         await host.call("identity.rotate")
         stored = Path((await host.call("blob.get", hash=added["hash"]))["path"])
-        assert stored.read_bytes() == data
+        assert await anyio.Path(stored).read_bytes() == data
         await host.call("identity.rotate")
     assert not stored.parent.exists()
 
