@@ -58,6 +58,7 @@ NoteCode = Literal[
     "handover_unfinished",
     "hidden_stays",
     "history_ignored",
+    "history_limits_kept",
     "invitations_ended",
     "invited_again",
     "join_declined",

@@ -119,6 +119,13 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             history.index = Index(history, fields, is_kept=bool(fields))
         self.following.resume(topic, history)
 
+    def would_lose(self, store: HistoryStore, saver: Saver | None, settings: TopicSettings) -> bool:
+        """Assume the worst of a history that cannot be read whole."""
+        if settings.history is None:
+            return False
+        is_lost = store.would_lose(self._within_memory(settings.history))
+        return is_lost or not store.is_readable or bool(saver and saver.has_unread)
+
     async def erase(self, topic: Topic) -> None:
         """Also end the topic's cursors."""
         self.following.end(topic.topic_id)

@@ -157,6 +157,16 @@ class HistoryStore(SqlStore):
         has_room = totals.size_bytes <= limits.permanent_bytes
         return is_permanent and has_room and 0 < limits.forever_bytes == totals.forever_bytes
 
+    def would_lose(self, limits: HistoryLimits) -> bool:
+        """Return whether changing to these limits would delete or hide an entry that the present ones keep."""
+        present, start = self.limits, limits.start_ms(self.wall_ms()).to_bytes(TIME_BYTES)
+        if limits.capacity_bytes < min(self.size_bytes, present.capacity_bytes):
+            return True
+        count = len(self) if present.forever_bytes else min(len(self), present.max_messages)
+        if not limits.forever_bytes and limits.max_messages < count:
+            return True
+        return bool(self.sizes(Kind.MESSAGE, self.start(), start, 1))
+
     def start(self) -> bytes:
         """Return the bound below which entries are too old to be shown or served."""
         return self.limits.start_ms(self.wall_ms()).to_bytes(TIME_BYTES)

@@ -40,6 +40,9 @@ class Owner(Protocol):
     ) -> None:
         """Start keeping what ``load`` has returned, and follow the topic's limits."""
 
+    def would_lose(self, store: Any, saver: Saver | None, settings: TopicSettings) -> bool:
+        """Return whether the limits of ``settings`` would delete something of a store."""
+
     async def send_pending(self, topic_id: TopicId, *, is_last: bool) -> None:
         """Send what has been held back, before a pause or, if it ``is_last``, a leave."""
 
@@ -66,6 +69,11 @@ class CopyPart(Part):
         """Open the topic's file."""
         if self._copy is None and self._loaded is None:
             self._loaded = await self._service.load(self.topic, settings)
+
+    def would_lose(self, settings: TopicSettings) -> bool:
+        """Ask the store, which may not have been started yet."""
+        held = (self._copy.store, self._copy.saver) if self._copy else self._loaded
+        return held is not None and self._service.would_lose(*held, settings)
 
     def apply(self, before: TopicSettings | None) -> None:
         """Start the copy or change its limits."""

@@ -97,6 +97,7 @@ class JoinRequest(Struct, frozen=True):
     # its devices. Until it is admitted, it asks those of ``bootstrap`` that are connected.
     is_passive: bool = False
     no_keeper: bool | None = None
+    discard: bool = False  # If True, lower limits apply even if they delete stored messages.
 
 
 _OPTIONS = (
@@ -154,6 +155,15 @@ def settle(
     if is_running and after.max_message_bytes != base.max_message_bytes:
         raise ModeMismatch(f"the topic is joined with {base.max_message_bytes} bytes per message")
     return after
+
+
+def with_former_limits(
+    settings: TopicSettings, before: TopicSettings | None, trace: Trace | None
+) -> TopicSettings | None:
+    """Return ``settings`` with the limits under which the history was kept, or None unless they lower those."""
+    former = (before.history if before else None) or (trace.history if trace else None)
+    is_lower = former and settings.history and settings.history.is_below(former)
+    return replace(settings, history=former) if is_lower else None
 
 
 def _of_group(settings: TopicSettings, keys: GroupKeys, history: HistoryLimits | None) -> TopicSettings:

@@ -107,6 +107,10 @@ class Part:
     async def load(self, settings: TopicSettings) -> None:
         """Read from the disk what ``settings`` need, before they apply. The join may still fail."""
 
+    def would_lose(self, settings: TopicSettings) -> bool:
+        """Return whether changing from the loaded settings to these would delete stored messages."""
+        return False
+
     def open(self) -> None:
         """Start, because the topic is joined or resumed."""
 

@@ -46,7 +46,7 @@ from kukuri_sidecar.node.topics.remembered import (
     RememberedTopic,
 )
 from kukuri_sidecar.node.topics.reunion import Reunion
-from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings, settle
+from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings, settle, with_former_limits
 from kukuri_sidecar.node.topics.streams import Told, TopicStreams
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic, TopicTotals
@@ -90,6 +90,7 @@ class Joined(Struct, frozen=True):
     created: bool
     unsaved: str | None  # Why the disk lacks these settings.
     is_namesake: bool  # The topic is public, and a private one has its name.
+    has_kept_limits: bool  # The history has its former limits, as the requested ones would delete messages.
 
 
 class Left(Struct, frozen=True):
@@ -210,7 +211,11 @@ class Topics(Service):
             if known is None:
                 joined_at_ms = trace.joined_at_ms if trace else self._context.wall_ms()
                 settings = replace(settings, joined_at_ms=joined_at_ms)
-            topic = await self._load(known, settings)
+            # Opening a history trims it, so it is opened under the former limits and then asked.
+            former = None if request.discard else with_former_limits(settings, before, trace)
+            topic = await self._load(known, former or settings)
+            if former and any(part.would_lose(settings) for part in topic.parts):
+                settings = former
             if known is None:
                 topic.is_passive = request.is_passive
             topic.is_forgotten = request.remember is False
@@ -221,7 +226,13 @@ class Topics(Service):
             await topic.save()
             is_namesake = not settings.keys and bool(settings.name and self.traces.has_private(settings.name))
             return Joined(
-                settings, topic.join.state, topic.max_payload_bytes, known is None, topic.unsaved, is_namesake
+                settings,
+                topic.join.state,
+                topic.max_payload_bytes,
+                known is None,
+                topic.unsaved,
+                is_namesake,
+                has_kept_limits=settings is former,
             )
 
     async def save_again(self) -> None:

@@ -49,6 +49,13 @@ class HistoryLimits(Struct, frozen=True, omit_defaults=True):
         """How much is never evicted. The rest rolls, so that a full history still carries the news."""
         return self.forever_bytes * 9 // 10
 
+    def is_below(self, other: HistoryLimits) -> bool:
+        """Return whether these limits can drop a message that ``other`` would keep."""
+        if self.capacity_bytes < other.capacity_bytes:
+            return True
+        is_shorter = self.hours < other.hours or self.max_messages < other.max_messages
+        return not self.forever_bytes and bool(other.forever_bytes or is_shorter)
+
     def as_named(self) -> dict[str, int]:
         """Return the fields with which a join asks for exactly these limits."""
         if self.forever_bytes:
