@@ -1331,6 +1331,8 @@ export interface GroupSendPrivateResult {
   author_time_ms: number | null;
   /** A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file. */
   note?: string;
+  /** Only for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome. */
+  expires_in_ms?: number;
   /** In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet. */
   warnings: Array<string>;
 }
@@ -1442,7 +1444,7 @@ export interface HistoryMessage {
   hidden?: boolean;
 }
 
-/** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. */
+/** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. A private topic's first history is kept `forever`, unless the join or the invitation names a limit. */
 export interface HistoryParams {
   /** Maximum age of a message, by its author's time. Default: 24. Default: null. */
   hours?: number | null;
@@ -3158,6 +3160,8 @@ export interface TopicJoinParams {
   author_per_s?: number | null;
   /** Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. Default: null. */
   history?: HistoryParams | null;
+  /** true: apply lower limits of `history` even if they delete stored messages. false: such a join keeps the former limits, and has the note `history_limits_kept`. Default: false. */
+  discard?: boolean;
   /** Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: keep the setting, which is off for a new topic. Default: null. */
   presence?: PresenceParams | null;
   /** Keep a map that all members share, see `state.set`. Needs mode `signed`. null: keep the setting, which is off for a new topic. Default: null. */
@@ -3198,7 +3202,7 @@ export interface TopicJoinResult {
   max_payload_bytes: number;
   /** true: the topic is new. false: it was joined or paused before. */
   created: boolean;
-  /** Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, a restored device was removed from this group, or another device of the account asks for approval in place of this one. */
+  /** Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, lower limits would delete messages, `remember` could not be saved, a restored device was removed from this group, or another device of the account asks for approval in place of this one. */
   note: string | null;
   /** What the user should know, one item for each matter. */
   notes: Array<ResultNote>;
@@ -3407,6 +3411,8 @@ export interface TopicPublishResult {
   author_time_ms: number | null;
   /** A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file. */
   note?: string;
+  /** Only for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome. */
+  expires_in_ms?: number;
 }
 
 /** The delivery outcome of a published message. Sent if the message was queued or `confirm` was set. A message in the history also gets `acked` or `expired` unasked, after `stored`, and after a restart. */

@@ -1232,6 +1232,8 @@ class GroupSendPrivateResult(TypedDict, total=False):
     """Likewise, the signed Unix time in milliseconds."""
     note: str
     """A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file."""
+    expires_in_ms: int
+    """Only for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome."""
     warnings: Required[list[str]]
     """In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet."""
 
@@ -1334,7 +1336,7 @@ class HistoryMessage(TypedDict, total=False):
     """Only with `with_hidden`: true if an admin has hidden it."""
 
 class HistoryParams(TypedDict, total=False):
-    """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept."""
+    """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. A private topic's first history is kept `forever`, unless the join or the invitation names a limit."""
     hours: int | None
     """Maximum age of a message, by its author's time. Default: 24."""
     max_messages: int | None
@@ -2922,6 +2924,8 @@ class TopicJoinParams(TypedDict, total=False):
     """Signed messages per second that one author, this node included, may publish in the topic; give all members the same value. A faster author is heard at about this rate, with gaps. 0: only `limits` apply. null: keep the setting, which is 0 for a new topic."""
     history: HistoryParams | None
     """Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic."""
+    discard: bool
+    """true: apply lower limits of `history` even if they delete stored messages. false: such a join keeps the former limits, and has the note `history_limits_kept`."""
     presence: PresenceParams | None
     """Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: keep the setting, which is off for a new topic."""
     state: StateParams | None
@@ -2962,7 +2966,7 @@ class TopicJoinResult(TypedDict, total=False):
     created: Required[bool]
     """true: the topic is new. false: it was joined or paused before."""
     note: Required[str | None]
-    """Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, a restored device was removed from this group, or another device of the account asks for approval in place of this one."""
+    """Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, lower limits would delete messages, `remember` could not be saved, a restored device was removed from this group, or another device of the account asks for approval in place of this one."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
     name: Required[str | None]
@@ -3158,6 +3162,8 @@ class TopicPublishResult(TypedDict, total=False):
     """Likewise, the signed Unix time in milliseconds."""
     note: str
     """A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file."""
+    expires_in_ms: int
+    """Only for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome."""
 
 class TopicPublishedEvent(EventHeader, total=False):
     """The delivery outcome of a published message. Sent if the message was queued or `confirm` was set. A message in the history also gets `acked` or `expired` unasked, after `stored`, and after a restart."""

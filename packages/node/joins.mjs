@@ -2,6 +2,8 @@
 export const MAX_WAYS = 8;
 export const MAX_PEERS = 64; // as many as `topic.join` takes
 const NAMING = ["topic", "derive", "topic_id", "password", "key_hex", "invitation"];
+// Repeated, the first would send a later request that is to wait, and the second would delete later messages.
+const FOR_ONE_CALL = ["ask_anyway", "discard"];
 
 export class Joins {
   #ways = []; // each spelling of the room, oldest first
@@ -10,8 +12,7 @@ export class Joins {
 
   /** Takes the params of a join that has succeeded, and its result. */
   add(params, joined) {
-    // `ask_anyway` holds for one call: repeated, it would send a later request that is to wait.
-    const given = Object.entries(params).filter(([name, value]) => value != null && name !== "ask_anyway");
+    const given = Object.entries(params).filter(([name, value]) => value != null && !FOR_ONE_CALL.includes(name));
     const way = Object.fromEntries(given.filter(([name]) => NAMING.includes(name)));
     const { history, bootstrap = [], greeting, ...options } = Object.fromEntries(given.filter(([name]) => !NAMING.includes(name)));
     if (way.invitation) this.#greeting = greeting;

@@ -12,6 +12,7 @@ import { bytesOf, decode, encode, fromBase64, isBlob, isTable, toBase64, warnOfL
 import { countOptionsOf, filtersOf, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
 import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
+import { Untaken } from "./untaken.mjs";
 import { checkOptions, refuseReceiver, warn } from "./warnings.mjs";
 
 const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "marked", "state", "full", "unavailable", "people", "standing", "joinRequest", "late", "heard", "invalid", "name", "streamFailed", "end"];
@@ -35,6 +36,7 @@ export class Room {
   #syncing = new Set(); // the `onProgress` of each `synced` that waits
   #sending = Promise.resolve();
   #backlog = new Backlog(() => this.#emit(UNSENT));
+  #untaken;
   #maxPayloadBytes;
   #ended = null;
   #fingerprint;
@@ -43,6 +45,7 @@ export class Room {
   constructor(node, { topic_id, name, access, max_payload_bytes, fingerprint }) {
     this.#node = node;
     this.#fingerprint = fingerprint;
+    this.#untaken = new Untaken(node.errorOf);
     this.#maxPayloadBytes = max_payload_bytes;
     Object.assign(this, { id: topic_id, name, access, me: {}, note: null, notes: [] });
     this.#group = new Group(node, { id: topic_id, changed: (before) => this.#regroup(before) });
@@ -82,10 +85,12 @@ export class Room {
       group: this.#group,
       requests: this.#requests,
       loops: this.#loops,
+      untaken: this.#untaken,
       state: this.#state,
       end: (error) => {
         this.#emit("end", (this.#ended = { error }));
         this.#state.end(error);
+        this.#untaken.end();
       },
       names: this.#names,
       use: ({ schemas, names }) => {
@@ -222,7 +227,11 @@ export class Room {
     if ("to" in Object(options)) return await this.#requests.send(options.to, data);
     const { keep = true } = options;
     const payload = encode(data, "a message");
-    return await this.#inOrder(() => this.#publish(payload, keep), payload, { counts: Boolean(keep) });
+    const { failure, ...sent } = await this.#inOrder(() => this.#publish(payload, keep), payload, { counts: Boolean(keep) });
+    if (!failure) return sent;
+    const error = await failure; // Outside the order, so that neither later sends nor `close` wait for a neighbour.
+    if (error) throw error;
+    return { ...sent, state: "accepted" };
   }
 
   async sendPrivate(person, data, options) {
@@ -288,7 +297,8 @@ export class Room {
       const sent = await this.#node.inTopic("topic.publish", params);
       if (sent.note) warn(sent.note);
       this.#loops.sent(sent);
-      return { id: sent.message_id, state: sent.state };
+      const failure = "expires_in_ms" in sent && this.#untaken.failure(sent.message_id, sent.expires_in_ms);
+      return { id: sent.message_id, state: sent.state, failure };
     } catch (error) {
       if (!keep && error.kind === "no_neighbors") return { id: null, state: "alone" };
       // A request that is too large to be read is refused with the limit of all topics.
@@ -621,7 +631,10 @@ export class Room {
         break;
       case "topic.published":
         // The answer to `topic.publish` may still be on its way, and the listener needs the id first.
-        void this.#sending.then(() => this.#emit("delivery", { id: event.message_id, state: event.state }));
+        void this.#sending.then(() => {
+          this.#untaken.hear(event.message_id, event.state);
+          this.#emit("delivery", { id: event.message_id, state: event.state });
+        });
         break;
       case "blob.unavailable":
         this.#emit("unavailable", { hash: event.hash });

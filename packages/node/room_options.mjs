@@ -27,6 +27,7 @@ const OPTIONS = {
   askAnyway: { calls: ["join"], params: (ask_anyway) => ask_anyway && { ask_anyway } },
   peers: { calls: ["join", "create"], params: (bootstrap) => bootstrap && { bootstrap } },
   history: { calls: ALL, params: (history) => history && { history: history === "forever" ? { forever: true } : history === true ? {} : history } },
+  discard: { calls: ALL, params: (discard) => discard && { discard } },
   state: { calls: ALL, params: (state) => state && { state: stateParams(state) } },
   mirror: { calls: ALL, params: mirrorParams },
   freeFiles: { calls: ALL, params: (free_files) => (free_files === null ? {} : { free_files }) },

@@ -77,6 +77,8 @@ export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = an
   greeting?: string;
   /** Ask for approval although another device of the account has asked. If an admin approves both, the user is two persons. */
   askAnyway?: boolean;
+  /** Applies lower limits of `history` even if they delete stored messages. It holds for this call only. */
+  discard?: boolean;
   /** Tickets or addresses of members to dial. */
   peers?: string[];
   /** Further params of `topic.join`. */
@@ -583,7 +585,10 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   rename(name: string | null): Promise<void>;
   /** Sends to one member alone, and resolves once its program has the message. Nobody stores it. */
   send(data: Written<Data, DataIn>, options: { to: string }): Promise<{ id: string; state: "delivered" }>;
-  /** Sends text, a JSON value or bytes, and waits for its turn. With `keep: false`, only the members who are online get it. */
+  /**
+   * Sends text, a JSON value or bytes, and waits for its turn. With `keep: false`, only the members who are online get it.
+   * Alone in a room without history, it waits until a member has the message, and fails with `no_neighbors` after 30 s.
+   */
   send(
     data: Written<Data, DataIn>,
     options?: { keep?: boolean },

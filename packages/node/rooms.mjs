@@ -187,6 +187,7 @@ export class Rooms {
     this.#onStopped();
     for (const entry of this.#joined.values()) entry.isLost = true;
     for (const { inside } of this.#joined.values()) inside.state.stopped();
+    for (const { inside } of this.#joined.values()) inside.untaken.stopped();
     for (const { inside } of this.#joined.values()) inside.requests.abortAll("lost");
   }
 

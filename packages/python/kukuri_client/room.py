@@ -81,6 +81,8 @@ class Room(RoomBase):
         """Send text, a JSON value or bytes, and wait for its turn. ``keep=False`` skips the history.
 
         With ``to`` it goes to that member alone, and the call returns once its program has the message.
+        Alone in a room without history, it waits until a member has the message, and after 30 s raises
+        RpcError with the kind ``no_neighbors``.
         """
         return self._node._run(self._state.send(data, keep, to))
 

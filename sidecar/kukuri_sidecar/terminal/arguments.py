@@ -112,10 +112,20 @@ def make_parser() -> argparse.ArgumentParser:
     chat.add_argument(
         "--history",
         action="store_true",
-        help="show and pass on the messages of the last 24 hours; unsigned messages are then ignored",
+        help="show and pass on earlier messages: those of 24 hours, or all of a private topic; "
+        "unsigned messages are then ignored",
     )
     chat.add_argument(
         "--forever", action="store_true", help="like --history, without a limit of age or number; up to 1 GiB"
+    )
+    chat.add_argument(
+        "--hours",
+        type=int,
+        metavar="N",
+        help="like --history, but keep only the messages of the last N hours",
+    )
+    chat.add_argument(
+        "--discard", action="store_true", help="apply --hours even if that deletes stored messages"
     )
     _add_private_options(chat)
 

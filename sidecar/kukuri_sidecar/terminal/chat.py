@@ -31,6 +31,7 @@ PUBLIC_TWIN = (
     "this profile has a group of this name: add --group to open it, "
     "or leave out --data-dir for the public topic"
 )
+LIMITS_KEPT = "--hours is ignored, as it would delete stored messages: add --discard to delete them"
 # Key: the role that an invitation to a private topic gives. Value: the words printed before it.
 INVITATION_LABELS = {
     "member": "whoever has this invitation can read and write: ",
@@ -279,6 +280,8 @@ def run(arguments: argparse.Namespace) -> int:
         joined = host.call("topic.join", **params, **follow)
         topic_id = joined["topic_id"]
         chat.attend(topic_id)
+        if any(note["code"] == "history_limits_kept" for note in joined["notes"]):
+            warn(LIMITS_KEPT)
         if joined["mode"] == "signed":
             state = {"name": plain(arguments.name)[:NAME_CHARS]} if arguments.name else {}
             host.call("topic.join", topic_id=topic_id, presence={"state": state})

@@ -33,6 +33,12 @@ def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
     # A passing profile would use up the invitation, or make a group that ends with the chat.
     if topic.is_group and arguments.data_dir is None:
         raise UnusableInput(NO_PROFILE)
+    if arguments.hours is not None and (topic.is_group or arguments.forever):
+        raise UnusableInput("--hours goes neither with --forever nor with a group, which keeps all messages")
+    if arguments.discard:
+        if arguments.hours is None:
+            raise UnusableInput("--discard goes with --hours")
+        topic.params["discard"] = True
     if arguments.greeting is not None:
         if not (topic.is_group and "invitation" in topic.params):
             raise UnusableInput("--greeting goes with an invitation to a group")
@@ -46,6 +52,8 @@ def _choose(arguments: argparse.Namespace) -> ChatTopic:
     history: Json | None = {} if arguments.history or arguments.invite == "keeper" else None
     if arguments.forever:
         history = {"forever": True}
+    elif arguments.hours is not None:
+        history = {"hours": arguments.hours}
     has_lock = arguments.private or arguments.ask_password or arguments.password_file is not None
     if arguments.pasted_invitation:
         if has_lock or arguments.invitation_file is not None:

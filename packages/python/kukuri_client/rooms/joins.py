@@ -22,6 +22,7 @@ class Joins:
         """Take the params of a join that has succeeded, and its result."""
         given = {name: value for name, value in deepcopy(params).items() if value is not None}
         given.pop("ask_anyway", None)  # Repeated, it would send a later request that is to wait.
+        given.pop("discard", None)  # Repeated, it would delete later messages.
         way = {name: given.pop(name) for name in NAMING if name in given}
         peers = dict.fromkeys([*given.get("bootstrap", ()), *self._options.get("bootstrap", ())])
         if "history" in given:

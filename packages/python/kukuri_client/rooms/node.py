@@ -107,6 +107,7 @@ class NodeState:
         """Note that the process has died."""
         for room in self._rooms.values():
             room.is_lost = True
+            room.untaken.stopped()
             room.requests.abort_all()
 
     def settle(self, *rooms: RoomState) -> Steps[None]:

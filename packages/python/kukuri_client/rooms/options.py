@@ -40,7 +40,9 @@ class RememberedOptions(TypedDict, total=False):
     """The keyword arguments of ``remembered``, which ``create`` and ``join`` take too."""
 
     history: bool | Literal["forever"] | HistoryParams
-    """Keep messages for members who were away. ``True`` keeps a day, ``"forever"`` 1 GiB of any age."""
+    """Keep messages for absent members. ``True`` keeps a day if public, else as ``"forever"``: 1 GiB."""
+    discard: bool
+    """Apply lower limits of ``history`` even if they delete stored messages. It holds for this call only."""
     state: bool | StateOptions
     """Turns on ``room.state``. ``True`` holds up to 256 MiB, ``{"max_bytes": …}`` another size."""
     mirror: bool | StateOptions
@@ -147,6 +149,8 @@ def settings(options: EntryOptions) -> Json:
         params["history"] = {"forever": True}
     elif history is not False:
         params["history"] = {} if history is True else dict(history)
+    if discard := options.get("discard"):
+        params["discard"] = discard
     if (state := options.get("state", False)) not in (False, None):
         if state is not True and not isinstance(state, Mapping):
             raise TypeError(f'state must be True or {{"max_bytes": …}}, not {state!r}')

@@ -29,6 +29,7 @@ from kukuri_client.rooms.state import LOG, SharedMap
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.rooms.streams import Node as StreamsNode
 from kukuri_client.rooms.streams import Streams
+from kukuri_client.rooms.untaken import Untaken
 from kukuri_client.rooms.values import (
     Fetched,
     Gap,
@@ -109,6 +110,7 @@ class RoomState:
         self.me: Json = {}
         self.members: list[Member] = []
         self.sending = Turn()
+        self.untaken = Untaken()
         self.group = Group(self)
         self.loops = Loops(node, self.emit, is_keeper=self.access == "keeper")
         self.requests = Requests(self.call, self.loops.pass_direct, joined)
@@ -168,7 +170,11 @@ class RoomState:
         payload = self.checks.require(encode(data, "a message"))
         if to is not EVERYBODY:
             return (yield from self.requests.send(to, payload))
-        return (yield from self.sending.take(self._publish(payload, keep)))
+        sent = yield from self.sending.take(self.untaken.publish(self._publish(payload, keep)))
+        if "expires_in_ms" not in sent:
+            return Sent(sent["message_id"], sent["state"])
+        yield from self.untaken.wait(sent)  # Outside the turn, so that later sends do not wait behind it.
+        return Sent(sent["message_id"], "accepted")
 
     def send_private(self, person: str, data: object) -> Steps[SentPrivate]:
         """Send to one person, in order with the other messages."""
@@ -397,6 +403,7 @@ class RoomState:
                 self._others[event["endpoint_id"]] = event
             self.set_members(self._others)
         elif event["type"] == "topic.published":
+            self.untaken.hear(event["message_id"], event["state"])
             self.emit("delivery", Sent(event["message_id"], event["state"]))
         elif event["type"] == "group.heard":
             self.emit("heard", event["invitation_id"])
@@ -440,6 +447,7 @@ class RoomState:
         self.why_over = why
         self.loops.end(error)
         self.requests.end()
+        self.untaken.end()
         self.streams.end()
         self.shared.end(error)
 
@@ -475,11 +483,11 @@ class RoomState:
                     return decode(b64decode(told["payload_b64"]))
         return None
 
-    def _publish(self, payload: bytes, keep: bool) -> Steps[Sent]:
+    def _publish(self, payload: bytes, keep: bool) -> Steps[Json]:
         yield from self._node.begin_loops(self)
         payload_b64 = b64encode(payload).decode()
         try:
-            sent = yield from self.call(
+            sent: Json = yield from self.call(
                 "topic.publish",
                 payload_b64=payload_b64,
                 if_busy="wait",
@@ -489,11 +497,11 @@ class RoomState:
             )
         except RpcError as error:
             if not keep and error.kind == "no_neighbors":
-                return Sent(None, "alone")
+                return {"message_id": None, "state": "alone"}
             if error.kind == "message_too_large":  # An unreadable request gets the limit of all topics.
                 error.details["limit"] = min(error.details["limit"], self._max_payload_bytes)
             raise
         if "note" in sent:
             LOG.warning("%s", sent["note"])
         self.loops.sent(sent)
-        return Sent(sent["message_id"], sent["state"])
+        return sent

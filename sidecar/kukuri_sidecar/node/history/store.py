@@ -158,7 +158,7 @@ class HistoryStore(SqlStore):
         return is_permanent and has_room and 0 < limits.forever_bytes == totals.forever_bytes
 
     def would_lose(self, limits: HistoryLimits) -> bool:
-        """Return whether changing to these limits would delete or hide an entry that the present ones keep."""
+        """Return whether these limits would delete or hide an entry that the present ones keep."""
         present, start = self.limits, limits.start_ms(self.wall_ms()).to_bytes(TIME_BYTES)
         if limits.capacity_bytes < min(self.size_bytes, present.capacity_bytes):
             return True

@@ -52,6 +52,7 @@ class TopicSettings(Struct, frozen=True):
     account: str | None = None  # Only the home of an account has it: this device's ledger, in base64.
     sealed_keys: tuple[bytes, ...] = ()  # Of a group: the id of a home, and a key that its secret opens.
     no_keeper: bool = False  # The group was created with `keeper: false`, here or by whoever invited us.
+    names_defaults: bool = False  # A private history has the default limits because somebody has named them.
 
     @property
     def frees_files(self) -> bool:
@@ -134,10 +135,17 @@ def settle(
         raise AccessMismatch(
             f"this join would give the access {base.access}, not {request.access}", access=base.access
         )
+    stored = trace.history if trace else None
+    history = _history(request.history, base.history, stored)
+    is_private_default = base.keys is not None and history == DEFAULT_LIMITS
+    names_defaults = is_private_default and (bool(request.history) or _has_named_limits(base))
+    if is_private_default and not (names_defaults or stored or (before and before.history)):
+        history = HistoryLimits.forever()  # Nobody has asked for a limit, and no stranger can fill it.
     after = replace(
         base,
         name=base.name or request.name,
-        history=_history(request.history, base.history, trace.history if trace else None),
+        history=history,
+        names_defaults=names_defaults,
         presence=base.presence if request.presence is None else request.presence or base.presence or b"{}",
         state_bytes=_state_bytes(request.state_bytes, base.state_bytes, trace.state_bytes if trace else None),
         **{name: value for name in _OPTIONS if (value := getattr(request, name)) is not None},
@@ -160,7 +168,7 @@ def settle(
 def with_former_limits(
     settings: TopicSettings, before: TopicSettings | None, trace: Trace | None
 ) -> TopicSettings | None:
-    """Return ``settings`` with the limits under which the history was kept, or None unless they lower those."""
+    """Return ``settings`` with the history's former limits, or None unless they lower those."""
     former = (before.history if before else None) or (trace.history if trace else None)
     is_lower = former and settings.history and settings.history.is_below(former)
     return replace(settings, history=former) if is_lower else None
@@ -191,6 +199,10 @@ def _history(
         reason = f"at most {MAX_BYTES}, unless `forever` is true"
         raise InvalidParams(f"history.max_bytes: {reason}", path="history.max_bytes", reason=reason)
     return replace(floor, forever_bytes=0, **named)
+
+
+def _has_named_limits(settings: TopicSettings) -> bool:
+    return settings.names_defaults or settings.history not in (None, DEFAULT_LIMITS)
 
 
 def _state_bytes(named: int | None, present: int | None, stored: int | None) -> int | None:

@@ -57,6 +57,8 @@ class HistoryParams(Params):
 
     A full history deletes the oldest message of the author that takes most. A limit that is left out is the
     highest of its default, the invitation's and the one with which the stored messages were kept.
+
+    A private topic's first history is kept `forever`, unless the join or the invitation names a limit.
     """
 
     hours: Annotated[

@@ -170,6 +170,13 @@ class TopicPublishResult(Result):
             "ticket of a private file, or a private edit names a public file."
         ),
     ] = UNSET
+    expires_in_ms: Annotated[
+        int | UnsetType,
+        Meta(
+            description="Only for a `queued` message that no history has: it is dropped unless a neighbour "
+            "comes within this time. `topic.published` tells the outcome."
+        ),
+    ] = UNSET
 
 
 @rpc("topic.leave", errors=(UnknownTopic, StorageError, FileError, DiskFull))
@@ -406,6 +413,14 @@ def _result(published: Published, note: str | None = None) -> TopicPublishResult
     session, seq, time_ms = (
         (envelope.session, envelope.seq, envelope.ts_ms) if envelope else (None, None, None)
     )
+    expires_in_ms = UNSET if published.expires_in_s is None else round(published.expires_in_s * MS_PER_S)
     return TopicPublishResult(
-        published.message_id.hex(), published.state, published.neighbors, session, seq, time_ms, note or UNSET
+        published.message_id.hex(),
+        published.state,
+        published.neighbors,
+        session,
+        seq,
+        time_ms,
+        note or UNSET,
+        expires_in_ms,
     )
