@@ -59,7 +59,7 @@ export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = an
   password?: string;
   /** Makes the room private with 32 random bytes, as 64 hex digits. */
   key?: string;
-  /** Keep messages, and exchange them with members who were away. `true` never lowers the room's limits; `"forever"` keeps 1 GiB of any age. */
+  /** Keep messages, and exchange them with members who were away. `"forever"` keeps 1 GiB of any age, as does `true` in a new private room. `true` never lowers limits. */
   history?: boolean | "forever" | HistoryParams;
   /** Turns on `room.state`. `true` holds up to 256 MiB, and never lowers the room's limit. */
   state?: boolean | { maxBytes?: number };

@@ -85,7 +85,7 @@ async def test_the_history_file_of_a_released_sidecar_keeps_its_topic_private_an
         await join(ada, key_hex=KEY.hex(), history={})
         await join(ada, topic_id=topic, history={"hours": 48})
         assert await stored(ada, topic) == 1500
-        await join(ada, topic_id=topic, history={"max_messages": 100})
+        await join(ada, topic_id=topic, history={"max_messages": 100}, discard=True)
         assert await stored(ada, topic) == 100
 
 

@@ -26,7 +26,7 @@ class Room(Device):
     written = 0
 
     async def join(self, index=FIELDS, **limits) -> Room:
-        options = {"keys": self.keys, "history": {"forever": True, **limits}, "index": index}
+        options = {"keys": self.keys, "history": {"forever": True, **limits}, "index": index, "discard": True}
         await self.member.topics.join(JoinRequest(self.topic_id, None, (), Mode.SIGNED, 262_144, **options))
         self.history = self.member.history.of(self.topic_id)
         return self

@@ -1,8 +1,10 @@
 /** An application on the Node client, which `hosts.py` operates. `host.py` is the same for Python. */
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 
 const { Kukuri } = await import(pathToFileURL(`${process.argv[2]}/node/client.mjs`));
+const ALONE_MS = 500;
 const rooms = new Map(); // topic id → { room, view }
 let node;
 
@@ -49,7 +51,8 @@ const actions = {
   },
   invite: ({ topic_id, role }) => roomOf(topic_id).invite(role),
   set_me: ({ topic_id, me }) => roomOf(topic_id).setMe(me),
-  send: async ({ topic_id, data }) => (await roomOf(topic_id).send(data)).id,
+  // Without a history, a send waits for a member, who may come only in a later step.
+  send: ({ topic_id, data }) => Promise.race([roomOf(topic_id).send(data).then(({ id }) => id), ...(roomOf(topic_id).settings?.history ? [] : [sleep(ALONE_MS, null)])]),
   retract: ({ topic_id, id }) => roomOf(topic_id).retract(id),
   synced: ({ topic_id }) => roomOf(topic_id).synced(),
   write: ({ topic_id, values, deleted }) => roomOf(topic_id).state.setMany([...deleted.map((key) => [key, undefined]), ...Object.entries(values)]),

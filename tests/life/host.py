@@ -3,11 +3,14 @@
 import json
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Any
 
 sys.path[0] = f"{sys.argv[1]}/python"
 
 from kukuri_client import Json, Kukuri, Messages, Room  # noqa: E402 - the chosen client
+
+ALONE_S = 0.5
 
 
 class Actions:
@@ -15,6 +18,7 @@ class Actions:
         self.node: Kukuri | None = None
         self._rooms: dict[str, Room] = {}
         self._views: dict[str, Json] = {}
+        self._threads = ThreadPoolExecutor(128)
 
     def open(self, command: list[str], config: Json, data_dir: str) -> str:
         self.node = Kukuri.open("life", command=command, config=config, data_dir=data_dir, log=None)
@@ -60,8 +64,12 @@ class Actions:
     def set_me(self, topic_id: str, me: Json) -> None:
         self._rooms[topic_id].set_me(me)
 
-    def send(self, topic_id: str, data: Any) -> str:
-        return self._rooms[topic_id].send(data).id
+    def send(self, topic_id: str, data: Any) -> str | None:
+        """Without a history, a send waits for a member, who may come only in a later step."""
+        room = self._rooms[topic_id]
+        sending = self._threads.submit(room.send, data)
+        is_done = wait([sending], None if room.settings.history else ALONE_S).done
+        return sending.result().id if is_done else None
 
     def retract(self, topic_id: str, id: str) -> None:
         self._rooms[topic_id].retract(id)

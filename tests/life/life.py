@@ -325,7 +325,7 @@ class Life:
                 )
 
     def _say(self, who: str, room: str) -> str | None:
-        """Return the message's id, or None if a short history is full of messages that nobody has fetched."""
+        """Return the message's id, or None if it waits for a member or a short history is full of such."""
         self._said += 1
         seat = self.model.people[who].seats[room]
         word = judge.CONFIDENTIAL if seat.access == "private" else "open"

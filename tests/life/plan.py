@@ -108,6 +108,7 @@ class Plan:
             "remember": rng.choice([None, None, None, True, True, False]),
             "me": rng.choice([None, self._me()]),
         }
+        options["discard"] = isinstance(options["history"], dict) or None
         return {name: value for name, value in options.items() if value is not None} | self._state
 
     def _me(self) -> Json:

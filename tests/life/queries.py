@@ -123,7 +123,7 @@ class QueryLife:
             if not self.seen["evicted"]:
                 await self._pad(device, 9, GROUP_BYTES // 10)
         for one in (device, self._devices[1]):
-            await self._call(one, "topic.join", history=limit)
+            await self._call(one, "topic.join", history=limit, discard=True)
             await self._write(one)
             await self._check(one)
             await self._pad(one, 12, 3_500)

@@ -94,7 +94,7 @@ class Member(Node):
 
     async def enter(self, *others: Node, limits: HistoryLimits | None = DAY) -> None:
         request = JoinRequest(TOPIC, None, tuple(other.hint for other in others), Mode.SIGNED, None)
-        await self.topics.join(replace(request, history=limits and limits.as_named()))
+        await self.topics.join(replace(request, history=limits and limits.as_named(), discard=True))
 
     def overstate(self, peer: EndpointId, body: bytes) -> None:
         """Answer a Survey with more than any limits take, after which the peer asks by numbers."""

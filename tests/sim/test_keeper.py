@@ -141,7 +141,7 @@ async def test_options_override_the_invitation_and_a_restart_without_them_lowers
         topic = await join(ada, **room, history=wished)
         async with keeper(town, profile, await invite(ada, topic, role="keeper"), **options):
             await hand_over(ada, topic, *said)
-        await join(ada, **room, history={"max_messages": 1, "hours": 1})
+        await join(ada, **room, history={"max_messages": 1, "hours": 1}, discard=True)
         lower = await invite(ada, topic, role="keeper")
     async with keeper(town, profile, lower) as served, node(town) as ben:
         await join(ben, **room, history={}, bootstrap=[served.address])

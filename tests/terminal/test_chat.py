@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 from base64 import b64decode
 from datetime import UTC, datetime
 from itertools import permutations
@@ -15,6 +16,8 @@ from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.terminal.chat_history import PAGE_MESSAGES, in_authors_order
 from peers import released
 from peers.sidecar import node
+from sim.town import host as town_host
+from sim.town.town import run as run_town
 
 CHAT = ("chat", "holiday")
 WITH_HISTORY = (*CHAT, "--history")
@@ -255,3 +258,22 @@ def test_history_keeps_the_messages_of_a_released_chat_that_signs() -> None:
             with terminal(*WITH_HISTORY, *via_ann) as cy:
                 cy.until("-- now --")
                 assert messages_in(cy.seen) == ["old: hello"]
+
+
+def test_hours_delete_older_messages_only_with_discard(tmp_path: Path, seed: int) -> None:
+    async def write_two_days_ago(town):
+        town.skip_days((time.time() - town.unix_s) / 86_400 - 2)
+        async with town_host.node(town, data_dir=tmp_path) as ann:
+            joined = await ann.call("topic.join", topic="holiday", mode="signed", history={"forever": True})
+            await ann.publish(joined["topic_id"], b"long ago", if_isolated="queue")
+
+    run_town(write_two_days_ago, seed)
+    lower = (*CHAT, "--hours", "1", "--data-dir", str(tmp_path))
+    kept = run(*lower)
+    assert ("long ago" in kept.stdout, "add --discard" in kept.stderr) == (True, True)
+    lowered = run(*lower, "--discard")
+    assert (lowered.returncode, "long ago" in lowered.stdout, "--discard" in lowered.stderr) == (
+        0,
+        False,
+        False,
+    )

@@ -10,6 +10,7 @@ import pytest
 
 from kits.terminal_kit import ENV, PATIENCE_S, run, terminal
 from kukuri_sidecar.node.config.file import MAX_CONFIG_BYTES
+from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.terminal.arguments import make_parser
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.secret_files import read_lines
@@ -141,3 +142,16 @@ def test_a_secret_in_an_argument_is_refused_and_not_quoted(option, capsys):
     with pytest.raises(SystemExit, match="2"):
         make_parser().parse_args(["chat", "staff", *option.split()])
     assert "x7x" not in capsys.readouterr().err
+
+
+def test_a_private_history_has_no_age_limit_unless_hours_are_given():
+    def limits(*more):
+        made = run("chat", "family", "--private", "--json", *more)
+        line = next(one for one in map(json.loads, made.stdout.splitlines()) if one["type"] == "invitation")
+        invitation = decode_invitation(line["invitation"])
+        return invitation.history[0], invitation.forever_bytes
+
+    assert limits("--history") == (8_760, 1 << 30)
+    assert limits("--hours", "2") == (2, 0)
+    assert "--discard goes with --hours" in refusal("chat", "family", "--history", "--discard")
+    assert "neither with --forever" in refusal("chat", "family", "--forever", "--hours", "2")

@@ -77,9 +77,9 @@ export class Talks {
     this.#releasePhotos();
   }
 
-  /** Keeps a topic's history for ever, or its last day again. */
+  /** Keeps a topic's history for ever, or its last day again, which deletes older messages. */
   async keep({ topic_id, access }: TopicInfo, forever: boolean) {
-    await this.#limit(topic_id, access, forever ? { forever } : ONE_DAY);
+    await this.#limit(topic_id, access, forever ? { forever } : ONE_DAY, !forever);
     this.refreshSoon(topic_id);
   }
 
@@ -272,8 +272,8 @@ export class Talks {
   }
 
   /** A join changes only what it names, and answers with the limits in force. */
-  async #limit(topic_id: string, access: Room["access"], history: HistoryParams) {
-    this.world.limits[topic_id] = (await call("topic.join", { topic_id, access, mode: "signed", history })).history;
+  async #limit(topic_id: string, access: Room["access"], history: HistoryParams, discard = false) {
+    this.world.limits[topic_id] = (await call("topic.join", { topic_id, access, mode: "signed", history, discard })).history;
     this.changed();
   }
 
