@@ -135,7 +135,7 @@ export class RoomProvider extends ObservableV2 {
   /** A history holds every keystroke, deleted ones too, so it is used only in a room without state. */
   async #sendUnsent() {
     await this.loaded;
-    if (this.#unsent.length > 0) await this.#send(UPDATE, "", Y.mergeUpdates(this.#unsent.splice(0)), !this.#store.hasState);
+    if (this.#unsent.length > 0) await this.#send(UPDATE, "", Y.mergeUpdates(this.#unsent.splice(0)), !this.#store.hasState && this.#room.settings?.history !== false);
   }
 
   /** A member may be without the state, so everybody compares documents with each one that appears. */

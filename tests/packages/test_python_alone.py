@@ -77,21 +77,21 @@ async def test_an_async_send_is_taken_or_fails_at_the_expiry_or_the_close():
         except RpcError as error:
             outcomes[text] = str(error)
 
-    async with anyio.create_task_group() as tasks:
-        async with (
-            aio.Kukuri.open("test", ephemeral=True, **options()) as ada,
-            aio.Kukuri.open("test", ephemeral=True, **options()) as ben,
-        ):
-            room, empty = await ada.join("later"), await ada.join("nobody")
-            tasks.start_soon(send, room, "taken")
-            await anext(room.messages())
-            await ben.join(await room.invite())
-            await send(empty, "expired")
-            own = empty.messages()
-            tasks.start_soon(send, empty, "closed")
-            while (await anext(own)).data != "closed":
-                pass
-            assert await empty.send("live", keep=False) == Sent(None, "alone")
+    async with (
+        anyio.create_task_group() as tasks,
+        aio.Kukuri.open("test", ephemeral=True, **options()) as ada,
+        aio.Kukuri.open("test", ephemeral=True, **options()) as ben,
+    ):
+        room, empty = await ada.join("later"), await ada.join("nobody")
+        tasks.start_soon(send, room, "taken")
+        await anext(room.messages())
+        await ben.join(await room.invite())
+        await send(empty, "expired")
+        own = empty.messages()
+        tasks.start_soon(send, empty, "closed")
+        while (await anext(own)).data != "closed":
+            pass
+        assert await empty.send("live", keep=False) == Sent(None, "alone")
     assert outcomes["taken"] == "accepted"
     assert "in time" in outcomes["expired"]
     assert "was closed" in outcomes["closed"]

@@ -130,7 +130,10 @@ def test_large_data_and_calls_after_the_end_are_named(open_node):
 def test_the_async_client_keeps_a_room_too(options, caplog):
     async def main():
         async with aio.Kukuri.open("rooms-test", **options) as node:
-            room, is_back = await node.join("weak", key="0" * 64, me={"name": "Ada"}), anyio.Event()
+            room, is_back = (
+                await node.join("weak", key="0" * 64, me={"name": "Ada"}, history=True),
+                anyio.Event(),
+            )
             assert await node.join(await room.invite("keeper")) is room
             room.on("rejoin", lambda _: is_back.set())
             kill(node)

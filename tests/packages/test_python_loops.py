@@ -10,6 +10,7 @@ from kukuri_client.rooms.loops import MAX_RETRACTED, Loops
 from kukuri_client.rooms.node import NodeState
 from kukuri_client.rooms.reader import MAX_UNREAD_BYTES
 
+from kits.send_alone import send_alone
 from packages.test_python_lasting_rooms import KEY, restart, settings
 from packages.test_python_rooms import ENV, take
 from peers.sidecar import DEADLINE_S, command
@@ -74,21 +75,21 @@ def test_forever_and_other_limits_end_each_other_also_through_a_restart(open_nod
 def test_a_loop_gets_what_is_sent_from_its_beginning_on(open_node, tmp_path):
     node = open_node(data_dir=tmp_path)
     room = node.join("plain", remember=True)
-    room.send("early")
+    send_alone(room, "early")
     first = room.messages(past=True)
-    room.send("between")
+    send_alone(room, "between")
     second = room.messages()
-    node.join("plain").send("joined")
+    send_alone(node.join("plain"), "joined")
     assert take(second, 1) == ["joined"]
     restart(node, room)
-    room.send("back")
+    send_alone(room, "back")
     assert (take(first, 4), take(second, 1)) == (["early", "between", "joined", "back"], ["back"])
 
 
 def test_loops_hear_a_room_without_presence_one_that_a_call_has_left_and_the_last_words(open_node):
     node = open_node()
     auto = node.join("auto", params={"mode": "auto"})
-    auto.send("heard")
+    send_alone(auto, "heard")
     assert take(auto.messages(), 1) == ["heard"]
     for name in ("left", "closed"):
         room = node.join(name, history=True)
@@ -110,7 +111,7 @@ def test_full_loops_of_a_lasting_room_hold_up_no_other_and_lose_nothing_in_a_res
         room.send([number, LARGE])
     past = room.messages(past=True)
     assert take(past, 1) == [[0, LARGE]]
-    other.send("through")
+    send_alone(other, "through")
     assert take(other.messages(), 1) == ["through"]
     assert max(loop.bytes for loop in room._state.loops.all) < MAX_UNREAD_BYTES + 2 * len(LARGE)
     restart(node, room)

@@ -34,7 +34,7 @@ def paths(node):
 
 
 def test_share_copies_what_fits_and_tells_when_the_rest_is_lost(ours, tmp_path):
-    room, files = ours.join("copies"), {}
+    room, files = ours.join("copies", history=True), {}
     for name, size in (("small", 20_000), ("large", 40_000), ("linked", 10)):
         (tmp_path / name).write_bytes(bytes(size))
         files[name] = room.share(tmp_path / name, copy=name != "linked")["hash"]

@@ -11,6 +11,7 @@ import pytest
 from kukuri_client import Entry, Kukuri, RpcError, TestNetwork, aio
 from kukuri_client.rooms.watch import View
 
+from kits.send_alone import send_alone
 from packages.test_python_lasting_rooms import KEY, restart, settings
 from packages.test_python_loops import told
 from packages.test_python_rooms import ENV
@@ -156,7 +157,7 @@ def test_a_watch_and_the_limit_outlast_a_restart_and_a_new_key(open_node, tmp_pa
         pass
     room.state.set(f"{room.state.mine}name", "new")
     shows(watch, {"before": 1, "count": 2, f"~{new_id}/name": "new"})
-    room.send("still here")
+    send_alone(room, "still here")
     assert messages.get(DEADLINE_S).data == "still here"
 
 

@@ -8,6 +8,7 @@ import pytest
 from kukuri_client import Kukuri, RpcError, TestNetwork, aio
 
 from kits.listeners import heard, when
+from kits.send_alone import send_alone
 from packages.test_python_lasting_rooms import restart
 from packages.test_python_rooms import ENV
 from peers.sidecar import DEADLINE_S, command
@@ -136,13 +137,13 @@ def test_fault_a_value_that_is_edited_in_place_reaches_no_other_reader_and_is_un
     undone = editor.get(DEADLINE_S)
     assert (undone[0].value, undone[1] is b) == ({"tags": []}, True)
     loops = room.messages(), room.messages()
-    room.send([])
+    send_alone(room, [])
     loops[0].get(DEADLINE_S).data.append(1)
     assert loops[1].get(DEADLINE_S).data == []
 
 
 def test_fault_every_time_out_may_be_endless(one):
-    room = one.join("time-outs", state=True)
+    room = one.join("time-outs", state=True, history=True)
     room.handle("ask", lambda _data, _member: "done")
     one.call("ping", timeout_s=math.inf)
     assert room.request(one.id, "ask", timeout_s=math.inf) == "done"

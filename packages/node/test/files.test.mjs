@@ -22,7 +22,7 @@ async function share(room, name, size, options) {
 
 test("share copies what fits, and tells when the rest is lost", LIMIT, async () => {
   await ours.call("config.set", { patch: { limits: { blob_store_bytes: 30_000 } } });
-  const room = await ours.join("copies");
+  const room = await ours.join("copies", { history: true });
   const small = await share(room, "small", 20_000);
   const large = await share(room, "large", 40_000);
   const linked = await share(room, "linked", 10, { copy: false });
@@ -89,7 +89,7 @@ test("a folder is shared and fetched like a file", LIMIT, async (t) => {
 test("a full store warns or refuses, and files are freed", LIMIT, async (t) => {
   const node = await Kukuri.open({ app: "files-test", network, command, env, config: { limits: { blob_store_bytes: 30_000 } } });
   t.after(() => node.close());
-  const room = await node.join("freed", { state: true, freeFiles: true });
+  const room = await node.join("freed", { history: true, state: true, freeFiles: true });
   const warned = new Promise((resolve) => process.once("warning", resolve));
   const large = await share(room, "too large", 40_000);
   assert.equal(large.copied, false);

@@ -21,6 +21,7 @@ import { createRoot } from "react-dom/client";
 import { FOLLOW } from "../inside.mjs";
 import { MAX_APPENDED, MAX_UNSTORED } from "../stores/messages.mjs";
 import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
+import { sendAlone } from "../testing/send_alone.mjs";
 
 const network = await TestNetwork.start({ command, env });
 const folder = await mkdtemp(join(tmpdir(), "hooks-"));
@@ -111,7 +112,7 @@ test("a hook loads without a room, fails with the cause, and can try again", asy
   await eventually(() => entries.statuses, ["loading", "failed", "loading", "ready"]);
 
   const [live, rooms] = [mount(t, useMessages, room), mount(t, useRooms, Promise.reject(new Error("no host")))];
-  await room.send("without history");
+  await sendAlone(room, "without history");
   await eventually(dataOf(live), ["without history"]);
   assert.equal(rooms.now.error.message, "no host");
   assert.throws(() => entriesStore(Promise.resolve(room)), /not a room/);

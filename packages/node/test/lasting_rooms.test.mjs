@@ -94,7 +94,7 @@ test("members see the same time, session and number of a message", LIMIT, async 
 
 /** What holds in Node and in a page alike. `isClosed` is the error after `close`. */
 async function checkMistakes(node, told, isClosed) {
-  const room = await node.join("mistakes", { key });
+  const room = await node.join("mistakes", { key, history: true });
   await room.send("x", { secret: true });
   await room.send("x", { secret: true });
   await room.fetch(await room.share(new Uint8Array(1), { label: 1 }), { to: 1 });

@@ -14,6 +14,7 @@ import { Loops, MAX_RETRACTED } from "../loops.mjs";
 import { MAX_UNREAD_BYTES } from "../reader.mjs";
 import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
+import { sendAlone } from "../testing/send_alone.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const LARGE = "x".repeat(200_000);
@@ -78,13 +79,13 @@ test("forever and other limits end each other, also through a restart", LIMIT, a
 test("a loop gets what is sent from its beginning on, through another join and a restart", LIMIT, async (t) => {
   const node = await open(t, { dataDir: join(folder, "plain") });
   const room = await node.join("plain", { remember: true });
-  await room.send("early");
+  await sendAlone(room, "early");
   const first = room.messages({ past: true });
-  await room.send("between");
+  await sendAlone(room, "between");
   const second = room.messages();
-  await Promise.all([room.send("joining"), node.join("plain"), node.join(await room.invite()), room.send("joined")]);
+  await Promise.all([sendAlone(room, "joining"), node.join("plain"), node.join(await room.invite()), sendAlone(room, "joined")]);
   await restart(node, room);
-  await room.send("back");
+  await sendAlone(room, "back");
   assert.deepEqual(await take(first, 5), ["early", "between", "joining", "joined", "back"]);
   assert.deepEqual(await take(second, 3), ["joining", "joined", "back"]);
 });
@@ -92,7 +93,7 @@ test("a loop gets what is sent from its beginning on, through another join and a
 test("loops hear a room without presence, one that a call has left, and the last words", LIMIT, async (t) => {
   const node = await open(t);
   const auto = await node.join("auto", { params: { mode: "auto" } });
-  await auto.send("heard");
+  await sendAlone(auto, "heard");
   assert.deepEqual(await take(auto.messages(), 1), ["heard"]);
   for (const [name, end] of [["left", (room) => room.leave()], ["closed", () => node.close()]]) {
     const room = await node.join(name, { history: true });
@@ -115,7 +116,7 @@ test("full loops of a lasting room hold up no other room, and lose nothing in a 
   const past = room.messages({ past: true });
   const number = ({ data }) => data[0];
   assert.deepEqual(await take(past, 1, number), [0]);
-  await other.send("through");
+  await sendAlone(other, "through");
   assert.deepEqual(await take(other.messages(), 1), ["through"]);
   await restart(node, room);
   await room.send([count]);

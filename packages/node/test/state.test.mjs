@@ -11,6 +11,7 @@ import { Kukuri, TestNetwork } from "../client.mjs";
 import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
 import { View } from "../watch.mjs";
+import { sendAlone } from "../testing/send_alone.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const DONE = { value: undefined, done: true };
@@ -153,7 +154,7 @@ test("a watch, the order of writes and the limit outlast a restart and a new key
   await when(room, "members", ([me]) => me.id === endpoint_id);
   await room.state.set(`${room.state.mine}name`, "new");
   await shows(watch, { before: 1, count: 20, [`~${endpoint_id}/name`]: "new" });
-  await room.send("still here");
+  await sendAlone(room, "still here");
   assert.equal((await messages.next()).value.data, "still here");
 });
 

@@ -11,6 +11,7 @@ import { z } from "zod";
 import { Kukuri, TestNetwork } from "../client.mjs";
 import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
+import { sendAlone } from "../testing/send_alone.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const network = await TestNetwork.start({ command, env });
@@ -140,7 +141,7 @@ test("a schema leaves out and reports the values of others, and refuses ours", L
 });
 
 test("fault: what JSON loses is named with its place", LIMIT, async () => {
-  const room = await one.join("losses", { state: true });
+  const room = await one.join("losses", { state: true, history: true });
   const lost = { Map: new Map(), Set: new Set(), Blob: new Blob([]), Promise: Promise.resolve(), NaN: NaN, Infinity: Infinity, RegExp: /x/, Error: new Error(), function: () => {}, Date: new Date(NaN), undefined: undefined };
   const warned = async (work) => {
     warnings.length = 0;
@@ -174,7 +175,7 @@ test("fault: a value that is edited in place reaches no other reader, and is und
   assert.deepEqual((await next(editor))[1].value, {});
 
   const loops = [room.messages(), room.messages()];
-  await room.send([]);
+  await sendAlone(room, []);
   (await next(loops[0])).data.push(1);
   assert.deepEqual((await next(loops[1])).data, []);
 });
