@@ -107,6 +107,7 @@ ONLY_IF_ASKED = {
     "TopicInviteResult": {"invitation_id", "expires_at_ms", "note", "notes"},
     "TopicLeaveResult": {"notes"},
     "TopicCountResult": {"counts"},
+    "TopicPublishResult": {"expires_in_ms"},
 }
 
 
