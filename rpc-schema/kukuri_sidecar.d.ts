@@ -1331,7 +1331,7 @@ export interface GroupSendPrivateResult {
   author_time_ms: number | null;
   /** A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file. */
   note?: string;
-  /** Only for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome. */
+  /** With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome. */
   expires_in_ms?: number;
   /** In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet. */
   warnings: Array<string>;
@@ -3393,6 +3393,8 @@ export interface TopicPublishParams {
   queue_ttl_ms?: number | null;
   /** true: report by a `topic.published` event whether neighbours have taken the message. Default: false. */
   confirm?: boolean;
+  /** true: if the message is queued in memory only, the result has `expires_in_ms`. Default: false. */
+  with_expiry?: boolean;
 }
 
 /** Result of `topic.publish`: the message's id and its delivery status so far. */
@@ -3411,7 +3413,7 @@ export interface TopicPublishResult {
   author_time_ms: number | null;
   /** A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file. */
   note?: string;
-  /** Only for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome. */
+  /** With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome. */
   expires_in_ms?: number;
 }
 

@@ -1233,7 +1233,7 @@ class GroupSendPrivateResult(TypedDict, total=False):
     note: str
     """A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file."""
     expires_in_ms: int
-    """Only for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome."""
+    """With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome."""
     warnings: Required[list[str]]
     """In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet."""
 
@@ -3145,6 +3145,8 @@ class TopicPublishParams(TypedDict, total=False):
     """How long a queued message waits at most, in milliseconds. In mode `signed` at most 90 s, because signatures expire. null: as long as the history keeps it, or else 30 s."""
     confirm: bool
     """true: report by a `topic.published` event whether neighbours have taken the message."""
+    with_expiry: bool
+    """true: if the message is queued in memory only, the result has `expires_in_ms`."""
 
 class TopicPublishResult(TypedDict, total=False):
     """Result of `topic.publish`: the message's id and its delivery status so far."""
@@ -3163,7 +3165,7 @@ class TopicPublishResult(TypedDict, total=False):
     note: str
     """A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file."""
     expires_in_ms: int
-    """Only for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome."""
+    """With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome."""
 
 class TopicPublishedEvent(EventHeader, total=False):
     """The delivery outcome of a published message. Sent if the message was queued or `confirm` was set. A message in the history also gets `acked` or `expired` unasked, after `stored`, and after a restart."""

@@ -290,7 +290,7 @@ export class Room {
   }
 
   async #publish(payload, keep) {
-    const how = { if_busy: "wait", if_isolated: keep ? "queue" : "error", keep };
+    const how = { if_busy: "wait", if_isolated: keep ? "queue" : "error", keep, with_expiry: true };
     const confirm = keep && [...this.#listeners.get("delivery")].some((listener) => !listener[UNASKED]);
     try {
       const params = { payload_b64: toBase64(payload), confirm, ...how };

@@ -21,6 +21,7 @@ LONG = {
 # These fork their sidecars, and run once more with the frozen program.
 FORKED = {
     "account",
+    "alone",
     "backlog",
     "changes",
     "diagnose",

@@ -108,6 +108,7 @@ ONLY_IF_ASKED = {
     "TopicLeaveResult": {"notes"},
     "TopicCountResult": {"counts"},
     "TopicPublishResult": {"expires_in_ms"},
+    "GroupSendPrivateResult": {"expires_in_ms"},
 }
 
 

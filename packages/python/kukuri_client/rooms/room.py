@@ -493,6 +493,7 @@ class RoomState:
                 if_busy="wait",
                 if_isolated="queue" if keep else "error",
                 keep=keep,
+                with_expiry=True,
                 confirm=keep and bool(self._listeners["delivery"]),
             )
         except RpcError as error:

@@ -321,6 +321,7 @@ class Topics(Service):
         keep: bool = True,
         wait: bool = False,
         to_person: bytes | None = None,
+        with_expiry: bool = False,
     ) -> Published | Turn:
         """Send ``payload`` to the topic's neighbours, or queue it until the topic has a neighbour.
 
@@ -331,7 +332,7 @@ class Topics(Service):
         """
         series = Series.NEIGHBORS if neighbors_only else Series.KEPT if keep else Series.LIVE_ONLY
         topic = self._topics.get(topic_id)
-        message = Outgoing(payload, series, queue, queue_ttl_s, confirm, to_person)
+        message = Outgoing(payload, series, queue, queue_ttl_s, confirm, to_person, with_expiry)
         if topic is None or topic.is_leaving or topic.settings.account:
             raise UnknownTopic("this topic is not joined")
         if topic.access.name == "keeper":

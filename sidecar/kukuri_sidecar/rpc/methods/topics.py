@@ -138,6 +138,10 @@ class TopicPublishParams(Params):
             description="true: report by a `topic.published` event whether neighbours have taken the message."
         ),
     ] = False
+    with_expiry: Annotated[
+        bool,
+        Meta(description="true: if the message is queued in memory only, the result has `expires_in_ms`."),
+    ] = False
 
 
 class TopicPublishResult(Result):
@@ -173,8 +177,8 @@ class TopicPublishResult(Result):
     expires_in_ms: Annotated[
         int | UnsetType,
         Meta(
-            description="Only for a `queued` message that no history has: it is dropped unless a neighbour "
-            "comes within this time. `topic.published` tells the outcome."
+            description="With `with_expiry`, for a `queued` message that no history has: it is dropped "
+            "unless a neighbour comes within this time. `topic.published` tells the outcome."
         ),
     ] = UNSET
 
@@ -336,6 +340,7 @@ def topic_publish(
         queue_ttl_s=ttl_s,
         confirm=params.confirm,
         keep=params.keep,
+        with_expiry=params.with_expiry,
         wait=params.if_busy == "wait",
     )
     answer = answer_publish(call, topic_id, outcome)
