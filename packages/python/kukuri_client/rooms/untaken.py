@@ -28,7 +28,8 @@ class Untaken:
 
     def publish(self, call: Steps[Json]) -> Steps[Json]:
         """Run one ``topic.publish`` at a time. If its result has ``expires_in_ms``, ``wait`` must follow."""
-        self._early = early = {}
+        early: dict[str, str] = {}
+        self._early = early
         try:
             sent = yield from call
         finally:
