@@ -2138,7 +2138,7 @@ export interface ProfileBackupParams {
   path: string;
   /** The backup's password; its Unicode normalisation does not matter. null: the backup is not encrypted. Default: null. */
   password?: string | null;
-  /** true: include the files that are stored in the profile. Default: false. */
+  /** false: leave out the files that are stored in the profile. Default: true. */
   files?: boolean;
   /** true: replace an earlier backup at `path`. Default: false. */
   overwrite?: boolean;
@@ -3759,7 +3759,7 @@ export interface Methods {
   "events.unsubscribe": { params: EventsUnsubscribeParams; result: EventsUnsubscribeResult };
   /** Create a profile from a backup. Call it before `initialize`, which then opens that profile. */
   "profile.restore": { params: ProfileRestoreParams; result: ProfileRestoreResult };
-  /** Write the identity, topics, groups, history and state into one file, while the node runs. */
+  /** Write the identity, topics, groups, history, state and files into one file, while the node runs. */
   "profile.backup": { params: ProfileBackupParams; result: ProfileBackupResult };
   /** Return the effective configuration, each value's source, and the fields locked by the environment. */
   "config.get": { params: NoParams; result: ConfigGetResult };

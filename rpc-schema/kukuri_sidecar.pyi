@@ -1976,7 +1976,7 @@ class ProfileBackupParams(TypedDict, total=False):
     password: str | None
     """The backup's password; its Unicode normalisation does not matter. null: the backup is not encrypted."""
     files: bool
-    """true: include the files that are stored in the profile."""
+    """false: leave out the files that are stored in the profile."""
     overwrite: bool
     """true: replace an earlier backup at `path`."""
 
@@ -3437,7 +3437,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["profile.backup"], /, *, timeout_s: float = ..., **params: Unpack[ProfileBackupParams]
     ) -> ProfileBackupResult:
-        """Write the identity, topics, groups, history and state into one file, while the node runs."""
+        """Write the identity, topics, groups, history, state and files into one file, while the node runs."""
     @overload
     def __call__(
         self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
@@ -3929,7 +3929,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["profile.backup"], /, *, timeout_s: float = ..., **params: Unpack[ProfileBackupParams]
     ) -> ProfileBackupResult:
-        """Write the identity, topics, groups, history and state into one file, while the node runs."""
+        """Write the identity, topics, groups, history, state and files into one file, while the node runs."""
     @overload
     async def __call__(
         self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]

@@ -847,7 +847,7 @@ export interface Rooms {
   notifications<Data = any>(options?: NotificationOptions): AsyncIterableIterator<{ room: Room<Data>; message: RoomMessage<Data> }>;
   /** Resolves when the sidecar has the subscription. Each call is a feed of its own, which goes on after a restart with `restarted`, whatever the filter. `signal` ends it. */
   subscribe<Type extends string = string>(filter?: EventFilter<Type>, options?: { signal?: AbortSignal }): Promise<EventFeed<EventOf<Type>>>;
-  /** Writes the profile into one file. `files` adds the stored files, and `overwrite` replaces an earlier backup. */
+  /** Writes the profile into one file. `files: false` leaves out the stored files, and `overwrite` replaces an earlier backup. */
   backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; notes: Note[]; damaged: boolean; kept_as: string | null }>;
   /**
    * Waits for the writes that are on their way, ends the iterators and stops the sidecar. It leaves no room and deletes nothing.

@@ -96,6 +96,25 @@ async def test_a_group_outlives_all_its_devices(tmp_path):
         assert await fetch(eve, topic, file) == PICTURE
 
 
+@pytest.mark.parametrize(
+    ("way", "has_files"),
+    [({}, True), ({"files": False}, False), ([], True), (["--files"], True), (["--no-files"], False)],
+    ids=str,
+)
+async def test_a_backup_has_the_stored_files_unless_they_are_left_out(tmp_path, way, has_files):
+    backup, old, new = (named(tmp_path / name) for name in ("backup", "old", "new"))
+    async with node(data_dir=old) as ada:
+        file = await share(ada, await groups.create(ada), PICTURE)
+        if isinstance(way, dict):
+            await ada.call("profile.backup", path=backup, **way)
+        else:
+            await terminal("backup", "--data-dir", old, *way, backup)
+    async with sidecar() as ada:
+        await ada.call("profile.restore", path=backup, data_dir=new)
+        await ada.initialize(data_dir=new)
+        assert (file["hash"] in [one["hash"] for one in (await ada.call("blob.list"))["blobs"]]) == has_files
+
+
 async def test_an_old_backup_catches_up_and_its_original_is_noticed(tmp_path):
     backup, new = named(tmp_path / "backup"), named(tmp_path / "new")
     async with node() as bob, sidecar() as copy:

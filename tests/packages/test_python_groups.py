@@ -155,7 +155,6 @@ def test_a_doubt_is_confirmed_and_a_late_write_is_undone(options):
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-@pytest.mark.long
 async def test_a_backup_brings_a_group_back(options, tmp_path):
     options = options | {
         "ephemeral": False,
@@ -163,13 +162,17 @@ async def test_a_backup_brings_a_group_back(options, tmp_path):
     }
     launch = {"command": command(), "env": options["env"]}
     with Kukuri.open("lost", **options) as node:
-        node.create("garden").state.set("rose", "red")
+        garden = node.create("garden")
+        garden.state.set("rose", "red")
+        file = garden.share(b"a photo")
         assert node.backup(tmp_path / "first", password="thorn")["warnings"] == []
     await aio.Kukuri.restore(tmp_path / "first", "found", password="thorn", **launch)
     async with aio.Kukuri.open("found", **options) as node:
         (room,) = await node.remembered()
         assert await room.state.get("rose") == "red"
+        assert (await room.fetch(file)).bytes == b"a photo"
         await node.backup(tmp_path / "second")
+    assert b".data\0" in (tmp_path / "second").read_bytes()
     with pytest.raises(RpcError, match="not empty"):
         Kukuri.restore(tmp_path / "second", "found", **launch)
 

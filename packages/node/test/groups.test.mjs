@@ -181,11 +181,14 @@ test("a device in doubt is told why, and its loop goes on once it is confirmed",
 
 test("a backup brings a group back", LIMIT, async (t) => {
   const [lost, path] = [await open(t, "lost"), join(folder, "garden.backup")];
-  await (await lost.create("garden")).state.set("rose", "red");
+  const garden = await lost.create("garden");
+  await garden.state.set("rose", "red");
+  const file = await garden.share(new Uint8Array(9));
   await assert.rejects(lost.backup(path, { passwort: "thorn" }), { kind: "invalid_params" });
   assert.deepEqual((await lost.backup(path, { password: "thorn" })).warnings, []);
   await lost.close();
   await Kukuri.restore(path, { dataDir: join(folder, "found"), password: "thorn", command, env });
   const [room] = await (await open(t, "found")).remembered();
+  assert.equal((await room.fetch(file)).bytes.length, 9);
   assert.equal(await room.state.get("rose"), "red");
 });

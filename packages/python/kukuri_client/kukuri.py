@@ -181,9 +181,9 @@ class Kukuri:
         return self._now(lambda: self._state.on(name, tell, options))
 
     def backup(
-        self, path: FilePath, *, password: str | None = None, files: bool = False, overwrite: bool = False
+        self, path: FilePath, *, password: str | None = None, files: bool = True, overwrite: bool = False
     ) -> schema.ProfileBackupResult:
-        """Write the profile into one file. ``files`` adds the stored files."""
+        """Write the profile into one file. ``files=False`` leaves out the stored files."""
         return self.call(
             "profile.backup", path=full_path(path), password=password, files=files, overwrite=overwrite
         )

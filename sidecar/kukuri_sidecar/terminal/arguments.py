@@ -158,7 +158,12 @@ def make_parser() -> argparse.ArgumentParser:
     resolve.add_argument("id", metavar="ID", help="an endpoint id, ID@HOST:PORT or a ticket")
 
     backup = _add_backup(commands, "backup", "write a profile into one file, even while it is in use")
-    backup.add_argument("--files", action="store_true", help="include the files that the profile stores")
+    backup.add_argument(
+        "--files",
+        action=argparse.BooleanOptionalAction,
+        default=True,
+        help="include the files that the profile stores; default: yes",
+    )
     backup.add_argument("--overwrite", action="store_true", help="replace an earlier backup at FILE")
     restore = _add_backup(commands, "restore", "restore a backup into a new or empty folder")
     restore.add_argument("--new-device", action="store_true", help="take a new device key, as after a theft")

@@ -67,7 +67,7 @@ async function submit(shell: Shell, task: Task, event: SubmitEvent) {
 async function save({ words }: Shell, path: string, password?: string) {
   const node = await Kukuri.open();
   // The dialog has asked whether to replace the file.
-  const { warnings } = await node.backup(path, { password, files: true, overwrite: true });
+  const { warnings } = await node.backup(path, { password, overwrite: true });
   const translated = warnings.map((text) => (!password && text.includes("password") ? words.backup.unencrypted : text));
   return [words.backup.save.done(path), ...translated].join(" ");
 }

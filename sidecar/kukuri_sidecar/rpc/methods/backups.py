@@ -58,8 +58,8 @@ class ProfileBackupParams(Params):
 
     path: _Path
     password: _Password = None
-    files: Annotated[bool, Meta(description="true: include the files that are stored in the profile.")] = (
-        False
+    files: Annotated[bool, Meta(description="false: leave out the files that are stored in the profile.")] = (
+        True
     )
     overwrite: Annotated[bool, Meta(description="true: replace an earlier backup at `path`.")] = False
 
@@ -112,7 +112,7 @@ class ProfileRestoreResult(Result):
 
 @rpc("profile.backup", errors=(*_ERRORS, ModeMismatch), waits=True)
 async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBackupResult:
-    """Write the identity, topics, groups, history and state into one file, while the node runs.
+    """Write the identity, topics, groups, history, state and files into one file, while the node runs.
 
     The file has every write that was answered before this call, and gets its name only when it is complete.
     The call reports `profile.progress` and can be cancelled. Without a profile it fails with `mode_mismatch`.
