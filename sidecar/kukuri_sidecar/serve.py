@@ -202,10 +202,14 @@ def _add_keeper_options(keeper: argparse.ArgumentParser) -> None:
     enrolled.add_argument(
         "--expire", metavar="DAYS", help="erase those that no member has visited for so long; default: never"
     )
-    lower = keeper.add_argument_group("a value below a tenth of the former one applies only if you repeat it")
+    lower = keeper.add_argument_group("a lower limit than before applies only if you repeat it")
     lower.add_argument("--lower-quota", metavar="SIZE", help="confirm this --quota, which erases data")
     lower.add_argument("--lower-files", metavar="SIZE", help="confirm this --files, which erases files")
     lower.add_argument("--lower-expire", metavar="DAYS", help="confirm this --expire, which erases groups")
+    for name in ("hours", "max-messages", "max-bytes"):
+        lower.add_argument(
+            f"--lower-{name}", metavar="N", type=int, help=f"confirm this --{name}, which erases messages"
+        )
     limits = keeper.add_argument_group("history of each topic; default: as its invitation says, or as before")
     limits.add_argument(
         "--forever",
@@ -369,9 +373,10 @@ async def _keep(
             ending.add_done_callback(lambda _: scope.cancel())
             await _begin_keeping(node, keeper, given, arguments, status)
             if is_watched:
+                files_bytes = node.room_files.keeper_bytes
                 files = (
                     "history, state and files"
-                    if arguments.files or (arguments.enrol and arguments.files is None)
+                    if files_bytes or (arguments.enrol and files_bytes is None)
                     else "history and state (for files, add --files)"
                 )
                 _say(logs, f"keeping {files}; Ctrl-C ends it")
@@ -396,9 +401,10 @@ async def _begin_keeping(
     """Join the topics and print the line of JSON. Raises InvalidConfig if all of them fail."""
     from kukuri_sidecar.net.memory_trimmer import without_full_collections
     from kukuri_sidecar.node.servers.enrolled import Terms
-    from kukuri_sidecar.node.servers.typo_guard import OPTIONS
+    from kukuri_sidecar.node.servers.limit_guard import OPTIONS
 
-    lower = {one: value for one in OPTIONS if (value := getattr(arguments, f"lower_{one}")) is not None}
+    repeated = {one: getattr(arguments, f"lower_{one.replace('-', '_')}") for one in OPTIONS}
+    lower = {one: value for one, value in repeated.items() if value is not None}
     terms = Terms(arguments.enrol, arguments.quota, arguments.total, arguments.expire)
     with without_full_collections():
         problems = await keeper.start(given.topics, terms, lower)
@@ -431,11 +437,12 @@ async def _await_home_relay(node: Node) -> None:
 async def _follow_changes(keeper: Keeper, given: TopicSource, logs: LogHandler) -> None:
     while True:
         await given.changed()
-        before = set(keeper.topic_ids)
+        before, warned = set(keeper.topic_ids), keeper.warnings
         problems = [*given.problems, *await keeper.keep(given.topics, is_urgent=True)]
         after = set(keeper.topic_ids)
         summary = f"topics: {len(after)} served, {len(after - before)} added, {len(before - after)} removed"
-        for text in (*(f"warning: {problem}" for problem in _some(problems)), summary):
+        warnings = [*(one for one in keeper.warnings if one not in warned), *_some(problems)]
+        for text in (*(f"warning: {one}" for one in warnings), summary):
             _say(logs, text)
 
 

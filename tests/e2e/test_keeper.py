@@ -14,6 +14,7 @@ import pytest
 from anyio.streams.buffered import BufferedByteReceiveStream
 from msgspec.structs import replace
 
+from e2e.groups import synced
 from e2e.hosts import until
 from e2e.kept_files import PICTURE, fetch, kept, share
 from e2e.test_private_topics import PLAINTEXT, history, holds, invite, join
@@ -79,6 +80,28 @@ async def hand_over(host, topic, *payloads):
 async def fetched(host, topic, count):
     await host.wait_messages(topic, count)
     return (await history(host, topic))[::-1]
+
+
+async def test_fewer_messages_are_kept_only_once_that_is_confirmed(line, tmp_path):
+    said, log = [b"%d" % number for number in range(6)], tmp_path / "log"
+    line += ["--topic", "lobby"]
+
+    async def visit(host, served):
+        address = f"{served['endpoint_id']}@{served['addresses'][0]}"
+        topic = await join(host, topic="lobby", mode="signed", history={}, bootstrap=[address])
+        await synced(host, topic)
+        return topic
+
+    async with keeper(*line) as served, node() as ada:
+        await hand_over(ada, await visit(ada, served), *said)
+    for confirmation, count in (([], 6), (["--lower-max-messages", "2"], 2)):
+        with log.open("wb") as stderr:
+            async with (
+                keeper(*line, "--max-messages", "2", *confirmation, stderr=stderr) as served,
+                node() as ben,
+            ):
+                assert (await history(ben, await visit(ben, served)))[::-1] == said[-count:]
+        assert ("--lower-max-messages 2" in log.read_text()) == (not confirmation)
 
 
 async def logged(log, text):

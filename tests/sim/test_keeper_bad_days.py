@@ -44,6 +44,7 @@ from sim.town.town import in_town
 
 DAY_S = 60
 SMALL, LARGE = 1 << 18, 1 << 20
+EXPIRY = {"expire": 1, "lower": {"expire": 1}}
 
 
 @pytest.fixture(autouse=True)
@@ -94,7 +95,7 @@ async def test_a_keeper_starts_on_a_full_disk_and_saves_its_quota_and_marks_late
     await served.laptop.quit()
     shutil.rmtree(served.laptop._profile / MARKS_FOLDER)
     with unwritable("table", "marks"), full_disk(served.laptop):
-        await meets(ada, topic, served := await serve(served.laptop, enrol=True, quota=LARGE, expire=1))
+        await meets(ada, topic, served := await serve(served.laptop, enrol=True, quota=LARGE, **EXPIRY))
     await sleep(31)
     assert (rows(served)[topic].quota_bytes, marks(served)) == (LARGE, {topic: "enrolled"})
 
@@ -136,7 +137,7 @@ async def test_a_group_expires_on_a_full_disk(town):
     for one in (ada, served):
         await one.laptop.quit()
     with unwritable("table", "marks", while_=lambda: files_of(served, topic)):
-        served = await serve(served.laptop, enrol=True, expire=1)
+        served = await serve(served.laptop, enrol=True, **EXPIRY)
         await meets(ben, other, served)
         with full_disk(served.laptop):
             await sleep(DAY_S + 62)
@@ -210,7 +211,7 @@ async def test_older_databases_beside_the_logs_of_a_killed_keeper_fill_up_again(
 async def test_nothing_touches_an_unclaimed_group_until_its_key_is_offered(town):
     served, ada, topic, photo = await unclaimed(town)
     before, shared = files_of(served, topic), 110_000
-    served = await serve(served.laptop, enrol=True, expire=1, quota=1 << 16, files_bytes=shared)
+    served = await serve(served.laptop, enrol=True, **EXPIRY, quota=1 << 16, files_bytes=shared)
     eve = await app(town, served)
     own = (await eve.call("group.create", name="own", keeper=False))["topic_id"]
     await served.give(await invite(eve, own, role="keeper"))
@@ -381,7 +382,7 @@ async def test_a_copy_does_not_put_the_operators_room_under_a_quota_or_a_ban(tow
     elif before == "banned":
         rooms(served.laptop._profile, delete=topic)
     elif before == "expired":
-        served = await serve(served.laptop, expire=1)
+        served = await serve(served.laptop, **EXPIRY)
         await sleep(DAY_S + 92)
         assert topic not in stored(served)
         await served.laptop.quit()
@@ -491,7 +492,7 @@ async def test_a_kept_group_that_cannot_be_joined_is_neither_erased_nor_expired(
     for one in (ada, served):
         await one.laptop.quit()
     served.laptop.config |= {"limits": {"topics": 1}}
-    before, served = files_of(served, topic), await serve(served.laptop, topics=["lobby"], expire=1)
+    before, served = files_of(served, topic), await serve(served.laptop, topics=["lobby"], **EXPIRY)
     await ben.call("peer.connect", peer=served.address)
     await sleep(DAY_S + 62)
     assert (files_of(served, topic), rows(served)[topic].state) == (before, "kept")

@@ -8,6 +8,7 @@ import pytest
 
 from kits.operator_kit import enrolled, open_keeper
 from kukuri_sidecar.node.servers.keeper import Keeper
+from kukuri_sidecar.node.servers.limit_guard import OPTIONS
 from kukuri_sidecar.serve import _begin_keeping
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.ticket import decode_ticket, encode_ticket
@@ -17,7 +18,7 @@ from sim.town.town import in_town
 
 AT_RELAY = {"relay": {"urls": [RELAY_URL]}}
 HIDDEN = NO_SERVERS | {"relay": {"mode": "only", "urls": [RELAY_URL]}}
-UNSET = ("files", "quota", "total", "expire", "lower_files", "lower_quota", "lower_expire", "bind")
+UNSET = ("files", "quota", "total", "expire", "bind", *(f"lower_{one}".replace("-", "_") for one in OPTIONS))
 
 
 def ticket(endpoint_id, *relays):

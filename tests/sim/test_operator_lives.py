@@ -4,7 +4,7 @@ import pytest
 
 from kukuri_sidecar.node.room_files import at_risk
 from kukuri_sidecar.node.servers.enrolled_adoption import Unclaimed
-from kukuri_sidecar.node.servers.typo_guard import TypoGuard
+from kukuri_sidecar.node.servers.limit_guard import LimitGuard
 from sim.town.operator_lives import BAD_DAYS, tell
 
 LIVES = [
@@ -36,9 +36,9 @@ def test_a_life_notices_a_group_that_is_not_served_again(monkeypatch):
 @pytest.mark.long
 @pytest.mark.parametrize("option", ["quota", "files", "expire"])
 def test_a_life_notices_a_typo_that_is_applied(monkeypatch, option):
-    is_typo = TypoGuard._is_typo
+    holds = LimitGuard._holds
     monkeypatch.setattr(
-        TypoGuard, "_is_typo", lambda self, one, former: one != option and is_typo(self, one, former)
+        LimitGuard, "_holds", lambda self, one, *rest: one != option and holds(self, one, *rest)
     )
     with pytest.raises(ExceptionGroup) as caught:
         tell(0, ["typos"])

@@ -67,12 +67,12 @@ async def test_its_marks_outlast_its_table_also_if_they_are_made_at_the_upgrade(
 @pytest.mark.parametrize(
     ("release", "guarded", "files_bytes"),
     [
-        ("0.9.0", ["lower-quota"], 2 << 20),
+        ("0.9.0", ["lower-expire", "lower-quota"], 2 << 20),
         ("0.10.0", ["lower-expire", "lower-files", "lower-quota"], 5 << 30),
     ],
 )
 @in_town
-async def test_the_limits_that_it_has_saved_guard_against_a_typo(
+async def test_the_limits_that_it_has_saved_hold_lower_ones_back(
     town, tmp_path, release, guarded, files_bytes
 ):
     """It ran with `--quota 2G --files 5G --expire 365`, of which 0.9.0 saved only the first."""

@@ -61,7 +61,8 @@ class Keeper:
         self.laptop.config = self.laptop.town.config(
             CONFIG | self.config | {"limits": {"topics": 1 if self.is_full else 99}}
         )
-        served = await serve(self.laptop, enrol=True, topics=["own"] * self.is_full, expire=self.expire)
+        expiry = {"expire": self.expire, "lower": self.expire and {"expire": self.expire}}
+        served = await serve(self.laptop, enrol=True, topics=["own"] * self.is_full, **expiry)
         self.address = served.address
 
 

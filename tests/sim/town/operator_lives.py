@@ -154,7 +154,7 @@ class OperatorLife(Life):
             await self._stop(keeper)
             return await serve(keeper.laptop, line, enrol=True, **options)
 
-        await restart(**MEANT)
+        await restart(**MEANT, lower={"expire": MEANT["expire"]})
         await sleep(60)
         await self._write(is_sure=False, size_bytes=PHOTO_BYTES)
         assert len(self.files) == len(self.texts) == len(self.groups), self.told
@@ -167,8 +167,6 @@ class OperatorLife(Life):
         await self._read(self.groups)
         assert {*served._keeper.problems()} == {"lower-quota", "lower-files", "lower-expire"}
         self.groups.remove(own)
-        await restart(quota=MEANT["quota"])  # Without `--expire`, the days are counted anew.
-        await restart(expire=EXPIRE_DAYS, lower={"expire": EXPIRE_DAYS})  # Later days use this value.
         await self._restart(keeper, expire=None)
 
     async def _stop(self, keeper):

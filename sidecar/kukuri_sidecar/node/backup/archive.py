@@ -7,7 +7,7 @@ import tarfile
 import time
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 from blake3 import blake3
@@ -33,6 +33,13 @@ class Member(NamedTuple):
     chunks: Iterable[bytes]
 
 
+class KeeperLimits(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A keeper's saved ``--files`` and ``--expire``. Earlier releases would refuse their files as members."""
+
+    files: Annotated[int, msgspec.Meta(ge=0, lt=10**18)] | None = None
+    expire: Annotated[int, msgspec.Meta(ge=0, lt=10**18)] | None = None
+
+
 class Summary(msgspec.Struct, omit_defaults=True):
     """The state of the profile when it was backed up. docs/reference/profile.md explains the fields."""
 
@@ -43,6 +50,7 @@ class Summary(msgspec.Struct, omit_defaults=True):
     repairs: list[str]
     host_id: str | None = None
     amounts: dict[str, Amount] | None = None
+    keeper_limits: KeeperLimits | None = None
 
     @property
     def may_be_cut(self) -> bool:

@@ -20,6 +20,7 @@ from kukuri_sidecar.node.blobs.files import require_space, typed_errors
 from kukuri_sidecar.node.profile_mark import MARK_FILE
 from kukuri_sidecar.node.storage.format import FORMAT_FILE
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
+from kukuri_sidecar.node.storage.keeper_limits import save_limit
 from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.storage.profile import (
     DIRECTORY_MODE,
@@ -129,6 +130,9 @@ def _unpack(chunks: Iterator[bytes], folder: Path, key: bytes | None) -> list[No
                 pass
     if summary:
         judge_index_again(summary, folder / INDEX_NAME)
+    if summary and (limits := summary.keeper_limits):
+        save_limit(folder, "files", limits.files)
+        save_limit(folder, "expire", limits.expire)
     warnings = [WAS_DAMAGED] if summary and summary.damaged else []
     return warnings + [SKIPPED.of(skipped, example)] * bool(skipped)
 

@@ -9,10 +9,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from kukuri_sidecar.node.backup.amounts import MARK_CHARS
-from kukuri_sidecar.node.backup.archive import Summary
+from kukuri_sidecar.node.backup.archive import KeeperLimits, Summary
 from kukuri_sidecar.node.backup.checks import Findings, is_sound_copy
 from kukuri_sidecar.node.backup.contents import ENROLLED, INDEX_NAME, is_allowed, size_if_known
 from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, PRIVATE_TOPICS_FILE, TOPICS_FILE
+from kukuri_sidecar.node.storage.keeper_limits import read_limit
 from kukuri_sidecar.wire.hashes import content_hash
 
 # With this, a summary of the most topics fits into a manifest.
@@ -23,7 +24,7 @@ _SET_ASIDE = re.compile(r"(.+?)(\.damaged|\.repaired|(\.damaged)?(\.\d)?\.corrup
 
 
 def summary_of(folder: Path, findings: Findings, running_id: str | None) -> Summary:
-    """Return what the next backup needs to know of this one."""
+    """Return what the next backup and a restore need to know of this one."""
     names, repairs = sorted(os.listdir(folder)), []
     for found in map(_SET_ASIDE.fullmatch, names):
         if found and is_allowed(found[1]):
@@ -34,6 +35,8 @@ def summary_of(folder: Path, findings: Findings, running_id: str | None) -> Summ
     damaged = [*findings.damaged, *(f"{name} unreadable" for name in sorted(findings.unreadable))]
     made = summary(findings.endpoint_id, filled, damaged, repairs)
     made.amounts, made.host_id = findings.tally.amounts(), None if findings.endpoint_id else running_id
+    limits = KeeperLimits(read_limit(folder, "files"), read_limit(folder, "expire"))
+    made.keeper_limits = None if limits == KeeperLimits() else limits
     return made
 
 

@@ -84,10 +84,13 @@ class Enrolled:
         self._space: dict[str, float] = {}  # The last measurement, as metrics.
         self._refuse, self._resumed = refusals.add, anyio.Event()
 
-    async def load(self, quota_of: Callable[[TopicId, int], int]) -> None:
+    async def load(
+        self, quota_of: Callable[[TopicId, int], int], expire_days: Callable[[bool], int | None]
+    ) -> None:
         """Read the table and the marks, and answer from now on. Raises StorageError.
 
         ``quota_of`` gets a saved group and its former quota, and returns the one in force.
+        ``expire_days`` is told whether there are groups, and returns the expiry in force; it may block.
         """
         entries = await self._call(self._register.read)
         self.unclaimed = await self._call(find_unclaimed, self._folder, entries, quota_of)
@@ -107,7 +110,9 @@ class Enrolled:
         if entries or has_table:
             self._own = {one for one in standings if standings[one] == "own"}
         await self._settle()
-        if days := self._terms.expire_days:
+        days = await self._call(expire_days, bool(self.rows or self.unclaimed))
+        self._terms = self._terms._replace(expire_days=days)
+        if days:
             from kukuri_sidecar.node.servers.expiry import Expiry
 
             self._expiry = Expiry(self._node, self.rows, days, self._table, self._call)

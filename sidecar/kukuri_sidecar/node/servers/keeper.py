@@ -19,8 +19,8 @@ from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.servers.enrolled import NAMED_GROUPS, Enrolled, Terms
 from kukuri_sidecar.node.servers.keeper_reasons import OF_SETTING, OTHER_IDENTITY, REASONS, UNSERVED_FILES
 from kukuri_sidecar.node.servers.kept_rooms import with_sealed_files
+from kukuri_sidecar.node.servers.limit_guard import HISTORY_FIELDS, LimitGuard, Option
 from kukuri_sidecar.node.servers.refusals import Figures, Refusals
-from kukuri_sidecar.node.servers.typo_guard import Option, TypoGuard
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.invitation import (
     GroupInvitation,
@@ -170,7 +170,7 @@ class Keeper:
         self._say = say
         self._enrolled: Enrolled | None = None
         self._overrides, self._files_bytes = overrides, files_bytes
-        self._guard: TypoGuard | None = None
+        self._guard: LimitGuard | None = None
         self._joined: dict[TopicId, list[KeptTopic]] = {}
         self._labels: dict[TopicId, str] = {}  # A joined topic's line may have moved since.
         self._told: dict[TopicId, Standing] = {}
@@ -189,14 +189,18 @@ class Keeper:
         """
         node = self._node
         if profile := node.profile:
-            self._guard = guard = TypoGuard(
-                {"quota": terms.quota_bytes, "files": self._files_bytes, "expire": terms.expire_days},
-                confirmed or {},
+            given: dict[Option, int | None] = {
+                "quota": terms.quota_bytes,
+                "files": self._files_bytes,
+                "expire": terms.expire_days,
+                **{option: self._overrides.get(name) for option, name in HISTORY_FIELDS.items()},
+            }
+            self._guard = guard = LimitGuard(profile, given, confirmed or {})
+            self._enrolled = Enrolled(node, profile, terms, self._refusals)
+            await self._enrolled.load(guard.quota_of, guard.expire_days)
+            node.room_files.keeper_bytes = await anyio.to_thread.run_sync(
+                guard.files_bytes, self._enrolled_ids()
             )
-            node.room_files.keeper_bytes = await anyio.to_thread.run_sync(guard.settle, profile, "files")
-            days = await anyio.to_thread.run_sync(guard.settle, profile, "expire")
-            self._enrolled = Enrolled(node, profile, terms._replace(expire_days=days), self._refusals)
-            await self._enrolled.load(guard.quota_of)
         else:
             node.room_files.keeper_bytes = self._files_bytes
         problems = await self.keep(topics)
@@ -210,7 +214,7 @@ class Keeper:
         return [*self._held_back().values(), *(self._guard.warnings if self._guard else ())]
 
     def _held_back(self) -> dict[str, str]:
-        return self._guard.problems(self._enrolled_ids()) if self._guard else {}
+        return self._guard.problems(self._enrolled_ids(), self._joined) if self._guard else {}
 
     def figures(self) -> Figures:
         """Return the metrics for ``--status``."""
@@ -301,7 +305,7 @@ class Keeper:
 
     async def _warn_of_files(self, added: list[TopicId], enrolled_before: set[TopicId]) -> None:
         """Name the new rooms whose files were served, which they no longer are without ``--files``."""
-        if not (added and self._files_bytes is None and (profile := self._node.profile)):
+        if not (added and self._node.room_files.keeper_bytes is None and (profile := self._node.profile)):
             return
         stored = await anyio.to_thread.run_sync(with_sealed_files, profile.path, added)
         affected = enrolled_before.union(stored)
@@ -330,15 +334,17 @@ class Keeper:
         source, trace = topic.source, self._node.topics.traces.of(topic.topic_id)
         request = source if isinstance(source, JoinRequest) else accept(source, self._node.context.config)
         wished = (request.invited and request.invited.history) or DEFAULT_LIMITS
-        state_bytes, most_bytes = (
-            request.invited and request.invited.state_bytes,
-            self._overrides.get("max_bytes"),
-        )
-        return replace(
-            request,
-            history=_limits(wished, trace.history if trace else None, self._overrides),
-            state_bytes=min(state_bytes, most_bytes) if state_bytes and most_bytes else None,
-        )
+        overrides, stored = self._overrides, trace.history if trace else None
+        state_bytes = request.invited and request.invited.state_bytes
+        if self._guard and stored:
+            overrides = self._guard.history_of(topic.topic_id, stored, overrides)
+        if not (state_bytes and "max_bytes" in overrides):
+            state_bytes = None
+        elif self._guard and trace and trace.state_bytes:
+            state_bytes = self._guard.state_bytes_of(topic.topic_id, trace.state_bytes, state_bytes)
+        else:
+            state_bytes = min(state_bytes, overrides["max_bytes"])
+        return replace(request, history=_limits(wished, stored, overrides), state_bytes=state_bytes)
 
 
 def _limits(
@@ -349,4 +355,5 @@ def _limits(
     forever_bytes = limits.pop("forever_bytes", 0)
     if "hours" in overrides or "max_messages" in overrides or not (forever_bytes or overrides.get("forever")):
         return {**limits, **overrides}
-    return {"forever": True, **({"max_bytes": forever_bytes} if forever_bytes else {}), **overrides}
+    size = {"max_bytes": max(forever_bytes, (stored or wished).capacity_bytes)} if forever_bytes else {}
+    return {"forever": True, **size, **overrides}
