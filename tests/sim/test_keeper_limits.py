@@ -323,7 +323,7 @@ class Archive:
 
     async def limits(self):
         listed = (await self.served.laptop.call("topic.list"))["topics"]
-        return {one["topic_id"]: (one["history"], one["state"]["max_bytes"]) for one in listed}
+        return {one["topic_id"]: (one["history"], one["shared_state"]["max_bytes"]) for one in listed}
 
     async def texts(self):
         async with node(self.town) as ben:

@@ -63,7 +63,7 @@ async def test_a_later_keeper_fills_up_serves_after_a_restart_and_lets_go(town, 
             assert await kept(ada, topic, avatar, 0) == "kept"
             await ada.call("state.delete", topic_id=topic, key="a")
             await becomes(ada, topic, avatar, "unknown")
-    async with keeper(town, profile, line, files_bytes=0):
+    async with keeper(town, profile, line, files_bytes=0, lower={"files": 0}):
 
         async def is_empty():
             return not [

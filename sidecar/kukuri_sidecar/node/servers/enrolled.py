@@ -328,6 +328,7 @@ class Enrolled:
             state_bytes=row.quota_bytes // STATE_PART,
             mirror_bytes=0 if node.room_files.keeper_bytes == 0 else row.quota_bytes // FILES_PART,
             is_passive=True,
+            discard=True,  # A lower quota has been confirmed.
         )
         await node.topics.join(request, partial(self._bound_log, row))
 

@@ -344,7 +344,10 @@ class Keeper:
             state_bytes = self._guard.state_bytes_of(topic.topic_id, trace.state_bytes, state_bytes)
         else:
             state_bytes = min(state_bytes, overrides["max_bytes"])
-        return replace(request, history=_limits(wished, stored, overrides), state_bytes=state_bytes)
+        # Whatever still goes down has been confirmed.
+        return replace(
+            request, history=_limits(wished, stored, overrides), state_bytes=state_bytes, discard=True
+        )
 
 
 def _limits(
