@@ -284,6 +284,23 @@ async def test_a_group_that_is_handed_over_without_files_is_warned_of_at_each_st
     assert await fetch(ada, topic, photo) == b"a rose"
 
 
+@pytest.mark.parametrize(("size", "lower"), [(FORMER, None), (LOW, LOW)])
+@in_town
+async def test_a_group_whose_files_do_not_fit_is_handed_over_only_once_that_is_confirmed(town, size, lower):
+    operator = Operator("files")
+    operator.served = served = await open_keeper(town, files_bytes=LOW)
+    topic = await enrolled(ada := await app(town, served), served)
+    assert await kept(ada, topic, await share(ada, topic, bytes(PHOTO_BYTES))) == "kept"
+    operator.lines = [await invite(ada, topic, role="keeper")]
+    await ada.laptop.quit()
+    await served.give(*operator.lines)
+    await operator.restart(LOW)
+    assert all(f"--lower-files {LOW}" in one.said for one in (served, operator.served))
+    assert (operator.has_photo, [*rows(operator.served)]) == (True, [topic])
+    await operator.restart(size, lower)
+    assert (operator.has_photo, operator.served.topic_ids) == (not lower, [topic])
+
+
 @in_town
 async def test_a_group_without_files_is_warned_of_only_at_its_hand_over(town):
     ada = await app(town, served := await open_keeper(town))
@@ -371,7 +388,7 @@ async def test_max_bytes_lowers_the_limit_of_the_state_only_once_it_is_confirmed
 async def test_each_topic_is_compared_with_its_own_limit_also_when_its_line_returns(town):
     archive = await Archive().begin(town, {"max_messages": 10}, max_messages=10)
     async with node(town) as ada:
-        new = await join(ada, **town.new_room(), history={})
+        new = await join(ada, **town.new_room(), history={}, state={})
         line = await invite(ada, new, role="keeper")
     assert await archive.restart(line, max_messages=9) == []
     await archive.served.give(line, archive.line)

@@ -277,6 +277,8 @@ class Keeper:
                 continue
             request = self._request(topic)
             try:
+                if topic.topic_id in enrolled_before:
+                    await self._check_hand_over(topic.topic_id)
                 if self._enrolled:
                     await self._enrolled.hand_over(
                         topic.topic_id, is_group=isinstance(topic.source, GroupInvitation)
@@ -302,6 +304,13 @@ class Keeper:
 
     def _enrolled_ids(self) -> set[TopicId]:
         return {*self._enrolled.rows, *self._enrolled.unclaimed} if self._enrolled else set()
+
+    async def _check_hand_over(self, group_id: TopicId) -> None:
+        """An enrolled group's files move from its quota to ``--files``, which can be lower."""
+        if self._guard and (files_bytes := self._node.room_files.keeper_bytes) is not None:
+            await anyio.to_thread.run_sync(
+                self._guard.check_hand_over, group_id, self._enrolled_ids(), files_bytes
+            )
 
     async def _warn_of_files(self, added: list[TopicId], enrolled_before: set[TopicId]) -> None:
         """Name the new rooms whose files were served, which they no longer are without ``--files``."""

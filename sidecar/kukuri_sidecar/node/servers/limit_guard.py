@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Literal
 
-from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.errors import InvalidConfig, StorageError
 from kukuri_sidecar.node.servers.kept_rooms import measure
 from kukuri_sidecar.node.storage.keeper_limits import SavedOption, read_limit, save_limit
 from kukuri_sidecar.node.storage.profile import Profile
@@ -64,6 +64,18 @@ class LimitGuard:
             self._save("files", None)
         return None
 
+    def check_hand_over(self, group_id: TopicId, enrolled: Collection[TopicId], files_bytes: int) -> None:
+        """Raise InvalidConfig if ``files_bytes`` has no room for this enrolled group's files. This blocks."""
+        if (given := self._given["files"]) is None or given == self._confirmed.get("files"):
+            return
+        sizes = self._stored_files_bytes()
+        own = sum(size for one, size in sizes.items() if one not in enrolled)
+        if sizes.get(group_id) and own + sizes[group_id] > files_bytes:
+            raise InvalidConfig(
+                "this group stays enrolled, as its files do not fit into --files; raise that, or add "
+                f"`--lower-files {_shown('files', given)}` to erase the oldest"
+            )
+
     def history_of(
         self, topic_id: TopicId, former: HistoryLimits, overrides: Mapping[str, int]
     ) -> dict[str, int]:
@@ -111,13 +123,16 @@ class LimitGuard:
 
     def _least_files_bytes(self, enrolled: Collection[TopicId]) -> int:
         """Return a ``--files`` that erases nothing, for a keeper that has saved none."""
-        try:
-            sizes = {one: room.files_bytes for one, room in measure(self._profile.path)[0].items()}
-        except OSError as exc:
-            raise StorageError(f"cannot list the folder: {exc.strerror}", operation="read") from exc
+        sizes = self._stored_files_bytes()
         if self._given["files"] == 0 and any(sizes.values()):
             return UNLIMITED
         return sum(size for one, size in sizes.items() if one not in enrolled)
+
+    def _stored_files_bytes(self) -> dict[TopicId, int]:
+        try:
+            return {one: room.files_bytes for one, room in measure(self._profile.path)[0].items()}
+        except OSError as exc:
+            raise StorageError(f"cannot list the folder: {exc.strerror}", operation="read") from exc
 
     def _read(self, option: SavedOption) -> int | None:
         try:
