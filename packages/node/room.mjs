@@ -14,6 +14,7 @@ import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { Untaken } from "./untaken.mjs";
 import { checkOptions, refuseReceiver, warn } from "./warnings.mjs";
+import { whileQueued, Writes } from "./writes.mjs";
 
 const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "marked", "state", "full", "unavailable", "people", "standing", "joinRequest", "late", "heard", "invalid", "name", "streamFailed", "end"];
 const TOLD_AT_ONCE = ["members", "people", "standing", "name"];
@@ -34,7 +35,9 @@ export class Room {
   #requests;
   #state; // what only the room may call of `state`
   #syncing = new Set(); // the `onProgress` of each `synced` that waits
-  #sending = Promise.resolve();
+  #sending = Promise.resolve(); // resolves when all sends so far have ended
+  #lined = this.#sending; // resolves when they have at least got their place in `#messages`
+  #messages;
   #backlog = new Backlog(() => this.#emit(UNSENT));
   #untaken;
   #maxPayloadBytes;
@@ -44,6 +47,7 @@ export class Room {
   /** `node` is what `Rooms` lends to each of its rooms. */
   constructor(node, { topic_id, name, access, max_payload_bytes, fingerprint }) {
     this.#node = node;
+    this.#messages = new Writes(node, whileQueued);
     this.#fingerprint = fingerprint;
     this.#untaken = new Untaken(node.errorOf);
     this.#maxPayloadBytes = max_payload_bytes;
@@ -239,7 +243,7 @@ export class Room {
     if (typeof person !== "string" || !person) throw new TypeError("sendPrivate takes a person's id, as in `room.people`, and then the data");
     const payload = encode(data, "a message");
     return await this.#inOrder(async () => {
-      const { message_id: id, state, note, warnings } = await this.#node.inTopic("group.send_private", { person, payload_b64: toBase64(payload) });
+      const { message_id: id, state, note, warnings } = await this.#messages.add("group.send_private", { person, payload_b64: toBase64(payload) });
       for (const text of note ? [note, ...warnings] : warnings) warn(text);
       return { id, state, warnings };
     }, payload);
@@ -278,14 +282,16 @@ export class Room {
     await this.#backlog.add(this.#ask("topic.mark_read", markParamsOf(mark, options)), { counts: false });
   }
 
-  /** One at a time keeps the order through a restart, and through Tauri, which runs commands side by side. */
+  /** With a `payload`, `send` must at once add it to `#messages`, which keeps the order from there. Edits and reactions go alone. */
   #inOrder(send, payload, how) {
-    const sent = this.#sending.then(async () => {
+    const ready = (payload ? this.#lined : this.#sending).then(async () => {
       if (payload) await this.#checks.require(payload);
       await this.#loops.begun();
-      return await send();
     });
-    this.#sending = sent.catch(() => {});
+    const sent = ready.then(send);
+    const ended = sent.catch(() => {});
+    this.#lined = payload ? ready.catch(() => {}) : ended;
+    this.#sending = this.#sending.then(() => ended);
     return this.#backlog.add(sent, how);
   }
 
@@ -294,7 +300,7 @@ export class Room {
     const confirm = keep && [...this.#listeners.get("delivery")].some((listener) => !listener[UNASKED]);
     try {
       const params = { payload_b64: toBase64(payload), confirm, ...how };
-      const sent = await this.#node.inTopic("topic.publish", params);
+      const sent = await this.#messages.add("topic.publish", params);
       if (sent.note) warn(sent.note);
       this.#loops.sent(sent);
       const failure = "expires_in_ms" in sent && this.#untaken.failure(sent.message_id, sent.expires_in_ms);

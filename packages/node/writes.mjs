@@ -1,9 +1,11 @@
-/** Sends a room's state writes in their order, many at a time. Each stays a call of its own, with its own error. */
+/** Sends a room's state writes, or its messages, in their order, many at a time. Each stays a call of its own, with its own error. */
 
 /** Open writes beyond one for each room. The sidecar runs 288 calls, which the host and its windows share. */
 export const MAX_AHEAD = 63;
 /** Large writes gain nothing from company, and one that the sidecar cannot read must fail alone. */
 export const MAX_ROUND_CHARS = 256 << 10;
+/** Ours: twice as many messages as took this long are still answered well within a call's time-out. */
+const SLOW_ROUND_MS = 5000;
 
 /**
  * @typedef {(method: string, params: object) => Promise<any>} Call
@@ -24,10 +26,14 @@ export class Writes {
   #isSending = false;
   #node;
   #spare;
+  #widthAfter;
+  #width;
 
-  /** @param {Node} node */
-  constructor(node) {
+  /** @param {Node} node @param {typeof whileQueued} [widthAfter] returns how many may go together after a round */
+  constructor(node, widthAfter = () => Infinity) {
     this.#node = node;
+    this.#widthAfter = widthAfter;
+    this.#width = widthAfter([], 0);
     this.#spare = spares.get(node.call) ?? { places: MAX_AHEAD };
     spares.set(node.call, this.#spare);
   }
@@ -62,10 +68,12 @@ export class Writes {
   /** Returns false if the last writes have reached a process that lacks the room, and wait again. @param {string} topic_id */
   async #sendRound(topic_id) {
     let chars = 0;
-    const round = this.#waiting.slice(0, 1 + this.#spare.places).filter((write, at) => (chars += write.chars) <= MAX_ROUND_CHARS || at === 0);
+    const round = this.#waiting.slice(0, Math.min(this.#width, 1 + this.#spare.places)).filter((write, at) => (chars += write.chars) <= MAX_ROUND_CHARS || at === 0);
     this.#spare.places -= round.length - 1;
     const answers = round.map(async ({ method, params }) => await this.#node.call(method, { topic_id, ...params }));
+    const begun = performance.now();
     const outcomes = await Promise.allSettled(answers);
+    this.#width = this.#widthAfter(outcomes, performance.now() - begun);
     this.#spare.places += round.length - 1;
     // A write is never repeated behind a later one that may have been stored.
     const count = outcomes.map((one) => one.status === "rejected" && isUnstored(one.reason)).lastIndexOf(false) + 1;
@@ -73,6 +81,15 @@ export class Writes {
     this.#waiting.splice(0, first < 0 ? round.length : first).forEach((write, at) => write.resolve(answers[at]));
     return first < 0;
   }
+}
+
+/**
+ * Messages go together only while no neighbour takes them, as they then share a commit. Otherwise they may wait for their turn, and time out.
+ * @param {PromiseSettledResult<any>[]} outcomes @param {number} tookMs @returns {number}
+ */
+export function whileQueued(outcomes, tookMs) {
+  const last = outcomes.at(-1);
+  return last?.status === "fulfilled" && last.value.state === "queued" && tookMs < SLOW_ROUND_MS ? 2 * outcomes.length : 1;
 }
 
 /** @param {{ kind?: string }} error */

@@ -17,7 +17,7 @@ const INVITE: &str = "topic.invite";
 /// What scopes call `topic.invite` in a group, where it writes to the group's log and can link a device.
 const GROUP_INVITE: &str = "group.invite";
 /// The methods that take `more`. Their permission does not depend on their params.
-const WRITES: [&str; 2] = ["state.set", "state.delete"];
+const WRITES: [&str; 4] = ["state.set", "state.delete", "topic.publish", "group.send_private"];
 const MAX_MORE: usize = 63;
 
 /// With `more`, the params of further calls that must keep their order, the result is a list of `Ok` and `Err`.
@@ -37,7 +37,7 @@ pub(crate) async fn call<R: Runtime>(
     let invalid = |error: serde_json::Error| Error::new("invalid_result", format!("{method}: {error}"));
     if let Some(mut more) = more {
         if !WRITES.contains(&method.as_str()) || more.len() > MAX_MORE {
-            return Err(Error::new("invalid_params", format!("`more` takes up to {MAX_MORE} state writes")));
+            return Err(Error::new("invalid_params", format!("`more` takes up to {MAX_MORE} writes")));
         }
         require(&scope, &method)?;
         more.insert(0, params);

@@ -1,12 +1,15 @@
-/** Keeps the order of state writes through Tauri, which runs commands side by side: those of a topic share one command. */
+/** Keeps the order of state writes and of messages through Tauri, which runs commands side by side: those of a topic share one command. */
 
 export const MAX_MORE = 63; // as many as the plugin takes
 
 /** @typedef {{ method: string, params: any }} Call */
 /** @typedef {Call & { resolve(value: unknown): void, reject(error: unknown): void }} Write */
 
+/** Only messages that wait for their turn anyway. @param {Call} call */
+const isSend = ({ method, params }) => method === "group.send_private" || (method === "topic.publish" && params?.if_busy === "wait");
+
 /** @param {string} command @param {any} args */
-export const isWrite = (command, args) => command === "call" && ["state.set", "state.delete"].includes(args.method) && args.timeoutMs === undefined;
+export const isWrite = (command, args) => command === "call" && (["state.set", "state.delete"].includes(args.method) || isSend(args)) && args.timeoutMs === undefined;
 
 /** @param {(args: Call & { more?: unknown[] }) => Promise<any>} call the plugin's command */
 export function orderedWrites(call) {
@@ -34,7 +37,7 @@ export function orderedWrites(call) {
 
   return (/** @type {Call} */ { method, params }) =>
     new Promise((resolve, reject) => {
-      const topic = params?.topic_id;
+      const topic = `${isSend({ method, params })} ${params?.topic_id}`; // A message may wait for its turn, and must not hold up the state.
       const line = lines.get(topic) ?? [];
       // The caller may edit its params while they wait, and those that are not JSON must fail alone.
       line.push({ method, params: JSON.parse(JSON.stringify(params)), resolve, reject });

@@ -117,3 +117,22 @@ test("a view agrees with a map, however many changes lie between two reads", () 
     assert.deepEqual(shown, [...model.keys()].sort().map((key) => ({ key, value: model.get(key) })).filter(({ value }) => value));
   }
 });
+
+test("messages that nobody takes go to the sidecar together, and keep their order around an edit", LIMIT, async (t) => {
+  const room = await node.join("alone", { history: true });
+  const { id } = await room.send({ at: 0 });
+  const call = node.sidecar.call.bind(node.sidecar);
+  const methods = [];
+  let [open, most] = [0, 0];
+  t.mock.method(node.sidecar, "call", (method, ...rest) => {
+    methods.push(method);
+    most = Math.max(most, ++open);
+    return call(method, ...rest).finally(() => open--);
+  });
+  await Promise.all(range(60).map((at) => (at === 50 ? room.edit(id, { at }) : room.send({ at }))));
+  assert.ok(most > 16, `${most} at once`);
+  assert.equal(methods.filter((method) => /publish|edit/.test(method)).indexOf("topic.edit"), 50);
+  const { messages } = await call("topic.history", { topic_id: room.id, limit: 64 });
+  const sent = messages.sort((one, other) => one.author_seq - other.author_seq).map((one) => JSON.parse(atob(one.payload_b64)));
+  assert.deepEqual(sent.slice(1).toSpliced(50, 1), range(60).toSpliced(50, 1).map((at) => ({ at })));
+});
