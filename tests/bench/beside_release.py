@@ -2,19 +2,23 @@
 
     python tests/bench/beside_release.py [--turns N] [--only start stream]
 
+The part `alone` sends 10,000 messages, or as many as the variable SENDS says.
+
 A ratio is ours divided by the release's within one turn; its median and range are printed.
 """
 
 import argparse
+import json
 import os
 import tempfile
+import threading
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from compare import BINARY, OURS, machine
+from compare import BINARY, OURS, ROOT, machine
 from footprint import size
-from host import INITIALIZE, PING, Host, Program, cpu_seconds, memory
+from host import INITIALIZE, LOCAL, PING, Host, Program, cpu_seconds, memory, request
 from round_trips import time_round_trips
 from rows import Row, median
 from scenarios import Variant, hub, stream
@@ -25,6 +29,7 @@ from peers import released
 
 IDLE_S = 3.0
 PINGS = 5_000
+SENDS = int(os.environ.get("SENDS", 10_000))
 
 
 @dataclass(frozen=True)
@@ -80,7 +85,33 @@ def round_trip(version):
         os.sched_setaffinity(0, cores)
 
 
+def send_alone(version, *, at_once):
+    """Return the seconds until SENDS stored messages are answered, in a room without a neighbour."""
+    with tempfile.TemporaryDirectory(dir=ROOT / ".cache") as folder, version.host() as host:
+        config = LOCAL | {"limits": {"publish_per_s": 100_000}}
+        host.call(request("initialize", {"api_version": 1, "data_dir": folder, "config": config}))
+        room = {"topic": "alone", "mode": "signed", "history": {"forever": True}}
+        topic_id = json.loads(host.call(request("topic.join", room)))["result"]["topic_id"]
+        message = {"topic_id": topic_id, "payload_b64": "A" * 344, "if_isolated": "queue", "if_busy": "wait"}
+        lines = [request("topic.publish", message, number) for number in range(SENDS)]
+        began_at = time.perf_counter()
+        if at_once:
+            threading.Thread(target=host.write, args=(b"".join(lines),), daemon=True).start()
+        for line in lines:
+            answer = host.read_line() if at_once else host.call(line)
+            assert b'"queued"' in answer, answer
+        return time.perf_counter() - began_at
+
+
+def alone(version):
+    return {
+        "one_by_one_s": send_alone(version, at_once=False),
+        "all_at_once_s": send_alone(version, at_once=True),
+    }
+
+
 PARTS = {
+    "alone": alone,
     "size": disk,
     "start": start,
     "idle": idle,
@@ -92,7 +123,7 @@ PARTS = {
 
 
 # A single turn varies by up to 30 %, so it takes this many to resolve 5 %.
-TURNS = {"size": 1, "start": 25, "idle": 15, "ping": 15, "stream": 75, "hub": 21, "hosts": 21}
+TURNS = {"alone": 5, "size": 1, "start": 25, "idle": 15, "ping": 15, "stream": 75, "hub": 21, "hosts": 21}
 
 
 def measure(parts=PARTS, turns=None, checkouts=None):
