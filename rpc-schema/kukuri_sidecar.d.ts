@@ -1329,7 +1329,7 @@ export interface GroupSendPrivateResult {
   author_seq: number | null;
   /** Likewise, the signed Unix time in milliseconds. */
   author_time_ms: number | null;
-  /** A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file. */
+  /** A warning: a public message has the ticket of a private file, or a private edit names a public file. */
   note?: string;
   /** With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome. */
   expires_in_ms?: number;
@@ -3411,7 +3411,7 @@ export interface TopicPublishResult {
   author_seq: number | null;
   /** Likewise, the signed Unix time in milliseconds. */
   author_time_ms: number | null;
-  /** A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file. */
+  /** A warning: a public message has the ticket of a private file, or a private edit names a public file. */
   note?: string;
   /** With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome. */
   expires_in_ms?: number;

@@ -1231,7 +1231,7 @@ class GroupSendPrivateResult(TypedDict, total=False):
     author_time_ms: Required[int | None]
     """Likewise, the signed Unix time in milliseconds."""
     note: str
-    """A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file."""
+    """A warning: a public message has the ticket of a private file, or a private edit names a public file."""
     expires_in_ms: int
     """With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome."""
     warnings: Required[list[str]]
@@ -3163,7 +3163,7 @@ class TopicPublishResult(TypedDict, total=False):
     author_time_ms: Required[int | None]
     """Likewise, the signed Unix time in milliseconds."""
     note: str
-    """A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file."""
+    """A warning: a public message has the ticket of a private file, or a private edit names a public file."""
     expires_in_ms: int
     """With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome."""
 

@@ -187,7 +187,7 @@ export declare class Sidecar {
   ): Promise<Subscription<EventOf<Type>>>;
   /** Take part in discovery and admission. All providers together take one of the 8 subscriptions. */
   provide(name: string, handlers: ProviderHandlers, options?: ProvideOptions): Promise<Provider>;
-  /** `shutdown`, end of stdin, 2 s, SIGTERM, 2 s, SIGKILL to the process group. Until then Node stays alive. */
+  /** `shutdown`, end of stdin, 2 s, SIGTERM, 35 s, SIGKILL to the process group. Until then Node stays alive. */
   close(): Promise<Exit>;
 }
 

@@ -8,7 +8,7 @@ const { provide } = require("./provide.cjs");
 const { HOLDER, ProviderHolders } = require("./provider_holders.cjs");
 const runtime = require("./runtime.cjs");
 const { Subscription } = require("./subscription.cjs");
-const { timeoutOf, timerMs } = require("./timeouts.cjs");
+const { ENDING_MS, timeoutOf, timerMs } = require("./timeouts.cjs");
 
 const POSIX = process.platform !== "win32";
 const STDERR_TAIL = 8192; // characters kept for error texts
@@ -142,23 +142,23 @@ class Sidecar {
     return provide(this, name, handlers, onError);
   }
 
-  /** End it: `shutdown`, end of stdin, 2 s, SIGTERM, 2 s, SIGKILL to the group. Resolves to { code, signal }. */
+  /** End it: `shutdown`, end of stdin, 2 s, SIGTERM, 35 s, SIGKILL to the group. Resolves to { code, signal }. */
   close() {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
   async #close() {
-    this[STORAGE_ERROR] = await this.#request("shutdown", {}, 3000).then(
-      (result) => result?.storage_error ?? null,
-      (error) => (error.name === "TimeoutError" ? NO_ANSWER : null), // a sidecar that cannot answer gets the next steps
-    );
+    const answer = this.#request("shutdown", {}, Infinity);
+    const isLate = !(await within(3000, Promise.allSettled([answer])));
     this.#child.stdin.end();
-    for (const signal of ["SIGTERM", "SIGKILL"]) {
-      const exit = await within(2000, this.exited);
-      if (exit) return exit;
-      this.#kill(signal);
-    }
+    // On Windows, SIGTERM would kill a sidecar that is still saving.
+    if (!(await within(2000, this.exited)) && POSIX) this.#kill("SIGTERM");
+    if (!(await within(ENDING_MS, this.exited))) this.#kill("SIGKILL");
+    this[STORAGE_ERROR] = await answer.then(
+      (result) => result?.storage_error ?? null,
+      () => (isLate ? NO_ANSWER : null),
+    );
     return this.exited;
   }
 

@@ -1,9 +1,15 @@
 const LONGEST_MS = 2 ** 31 - 1; // what setTimeout takes
 
-/** Returns a call's default time-out. Some take as long as their file. */
-const timeoutOf = (method) => (["account.fetch", "blob.add", "blob.get", "profile.backup", "profile.restore"].includes(method) ? LONGEST_MS : 30_000);
+/** A sidecar ends by itself within this time, of which a slow disk may take 30 s. */
+const ENDING_MS = 35_000;
+
+/** Returns a call's default time-out. Some take as long as their file, and some wait for a sidecar to end. */
+function timeoutOf(method) {
+  if (["account.fetch", "blob.add", "blob.get", "profile.backup", "profile.restore"].includes(method)) return LONGEST_MS;
+  return method === "initialize" || method === "shutdown" ? 30_000 + ENDING_MS : 30_000;
+}
 
 /** Returns a `timeoutMs` as timers take it. `Infinity` becomes 24 days. */
 const timerMs = (timeoutMs) => Math.min(Math.max(0, Math.ceil(timeoutMs)), LONGEST_MS);
 
-module.exports = { timeoutOf, timerMs };
+module.exports = { ENDING_MS, timeoutOf, timerMs };

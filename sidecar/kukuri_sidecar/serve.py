@@ -349,7 +349,7 @@ async def _keep(
 
     crash, has_ended = "the node ended by itself", asyncio.Event()
     end.on_end(partial(_wake, asyncio.get_running_loop(), has_ended))
-    nodes, code, served = NodeTask(partial(end.end, crash)), 0, 0
+    nodes, code, served = NodeTask(partial(end.end, crash), on_disk_wait=end.put_off), 0, 0
     is_watched = sys.stderr.isatty() and not (arguments.log_level or arguments.log_format)
     if is_watched:
         logs.follow("warning", "text")

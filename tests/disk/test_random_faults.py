@@ -43,7 +43,7 @@ class Promises:
 
     async def publish(self, host, rng):
         answer = await say(host, self.topic, text := rng.randbytes(rng.choice([20, 3_000])))
-        self.messages[answer["message_id"]] = {text, None} if answer.get("note") else {text}
+        self.messages[answer["message_id"]] = {text}
 
     async def retract(self, host, rng):
         if names := [name for name, may_be in self.messages.items() if None not in may_be]:

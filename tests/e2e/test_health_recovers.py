@@ -115,8 +115,9 @@ async def test_the_components_of_the_host(tmp_path):
             async with noticed(one, "storage") as is_noticed:
                 with suppress(OSError):
                     (tmp_path / "photos").write_bytes(bytes(17 << 20))
-                for _ in range(20):
-                    await one.publish(topic, bytes(3_000), if_isolated="queue")
+                with suppress(RpcError):
+                    for _ in range(20):
+                        await one.publish(topic, bytes(3_000), if_isolated="queue")
                 await is_noticed()
                 (tmp_path / "photos").unlink()
 

@@ -1,4 +1,5 @@
 /** Runs in a project of the React template: the page warns for as long as the disk refuses writes. */
+import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 
 import { withApp } from "./template_kit.mjs";
@@ -14,7 +15,7 @@ await withApp({ name: "unsaved", mode: "development" }, async ({ open, nodeOf })
   const warning = ada.page.getByRole("alert").getByText("are not being saved");
 
   limitFiles(0);
-  await room.send({ text: "Is this saved?" });
+  await assert.rejects(room.send({ text: "Is this saved?" }), { kind: "storage_error" });
   await warning.waitFor();
   await ada.check("warning");
   limitFiles("unlimited");

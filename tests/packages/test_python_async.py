@@ -137,6 +137,7 @@ async def test_a_missing_program_and_a_missing_start_are_errors(tmp_path) -> Non
 
 async def test_close_kills_a_sidecar_that_ignores_everything(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kukuri_client.aio.client.GRACE_S", 0.05)
+    monkeypatch.setattr("kukuri_client.aio.client.ENDING_S", 0.05)
     async with aio.Sidecar([*FAKE, "--stubborn"]) as sidecar:
         await echo(sidecar)
     assert sidecar.exit.code in ((1, 15) if sys.platform == "win32" else (-9,))

@@ -77,7 +77,8 @@ def test_close_ends_the_loop_of_a_reader() -> None:
     assert [event["seq"] for event in events] == [1, 2]
 
 
-def test_close_ends_one_that_ignores_everything() -> None:
+def test_close_ends_one_that_ignores_everything(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kukuri_client.client.ENDING_S", 0.05)
     sidecar = Sidecar([*FAKE, "--stubborn"])
     sidecar.call("echo")
     assert sidecar.close() == (1 if sys.platform == "win32" else -9)
@@ -85,7 +86,8 @@ def test_close_ends_one_that_ignores_everything() -> None:
 
 @pytest.mark.skipif(os.name != "posix", reason="Windows has no process groups that could be killed")
 @pytest.mark.needs("proc")
-def test_close_ends_what_it_started() -> None:
+def test_close_ends_what_it_started(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kukuri_client.client.ENDING_S", 0.05)
     sidecar = Sidecar([*FAKE, "--stubborn"])
     grandchild = sidecar.call("child")
     sidecar.close()

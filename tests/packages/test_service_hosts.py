@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from kukuri_client import Kukuri
+from kukuri_client import Kukuri, RpcError
 
 from kits.python_nodes import CLIENTS, opened
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command
@@ -194,7 +194,8 @@ def test_python_tells_of_a_disk_that_takes_nothing(client, tmp_path, caplog):
     with opened(client, ephemeral=False, data_dir=tmp_path) as host:
         room = host.do(host.node.join, "bots", history=True)
         refuse_writes(host.node.sidecar.pid)
-        host.do(room.send, "lost")
+        with pytest.raises(RpcError, match="nothing was sent"):
+            host.do(room.send, "refused")
         if client == "blocking":
             assert "the profile cannot be written" in host.node.close()
     assert "the profile cannot be written" in host.node.storage_error
@@ -203,7 +204,9 @@ def test_python_tells_of_a_disk_that_takes_nothing(client, tmp_path, caplog):
 
 @pytest.mark.long
 @pytest.mark.parametrize("client", CLIENTS)
-def test_a_sidecar_that_does_not_answer_is_not_taken_to_have_saved(client, tmp_path):
+def test_a_sidecar_that_does_not_answer_is_not_taken_to_have_saved(client, tmp_path, monkeypatch):
+    for module in ("client", "aio.client"):
+        monkeypatch.setattr(f"kukuri_client.{module}.ENDING_S", 1.0)
     with opened(client, ephemeral=False, data_dir=tmp_path) as host:
         os.kill(host.node.sidecar.pid, signal.SIGSTOP)
     assert "may not have saved" in host.node.storage_error

@@ -70,7 +70,14 @@ class Topics:
     def publish(self, topic_id: TopicId, payload: bytes, **options: Any) -> Any:
         if topic_id not in self.joined:
             raise errors.UnknownTopic("this topic is not joined")
-        return SimpleNamespace(message_id=message_id(payload), state="accepted", neighbors=1, envelope=None)
+        return SimpleNamespace(
+            message_id=message_id(payload),
+            state="accepted",
+            neighbors=1,
+            envelope=None,
+            saving=None,
+            expires_in_s=None,
+        )
 
     def require(self, topic_id: TopicId) -> Any:
         from kukuri_sidecar.node.topics.settings import TopicSettings
@@ -180,12 +187,12 @@ class Node:
         )
         self.opened = SimpleNamespace(identity="ephemeral", locked=(), warnings=(), restored_topics=0)
         self.topics = self.history = Topics(emit)
-        self.history.warnings, self.history.secure = [], lambda _: None
+        self.history.warnings = []
         self.history.following = SimpleNamespace(names=lambda _: ())
         self.shared_states = SimpleNamespace(warnings=[], backlogged=set())
         self.groups = SimpleNamespace(open={}, standing=lambda _: None)
         self.accounts, self.topics.hidden = SimpleNamespace(current=None), None
-        self.autosave = None
+        self.autosave = self.profile = None
         self.peers = Peers()
         self.providers = ProviderRegistry()
         self.discovery = Discovery(emit)

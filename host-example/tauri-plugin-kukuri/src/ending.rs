@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::keep::Kukuri;
 
 /// A little more than `Kukuri::close` takes at most.
-const LONGEST_WAIT: Duration = Duration::from_secs(10);
+const LONGEST_WAIT: Duration = Duration::from_secs(45);
 
 /// It lives in the app's table of resources, which Tauri empties before it exits or restarts.
 pub(crate) struct Ending(pub(crate) Kukuri);

@@ -22,8 +22,10 @@ use crate::feed::{Feed, Grant, Header};
 const WAITING_LINES: usize = 64;
 /// Of stderr, for error texts.
 const LAST_WORDS: usize = 8192;
-/// Each step of an end: `shutdown` and end of stdin, SIGTERM, SIGKILL to the group.
+/// The first steps of an end: `shutdown`, and end of stdin.
 const STEP: Duration = Duration::from_secs(2);
+/// A sidecar ends by itself within this time, of which a slow disk may take 30 s.
+const ENDING: Duration = Duration::from_secs(35);
 const NOT_EXECUTABLE: &str = "it is not executable: restore its execute bit with chmod +x, or move it off a \
                               disk that is mounted noexec";
 
@@ -178,15 +180,16 @@ impl Process {
         }
     }
 
-    /// End it: `shutdown`, end of stdin, 2 s, SIGTERM, 2 s, SIGKILL to the group.
+    /// End it: `shutdown`, end of stdin, 2 s, SIGTERM, 35 s, SIGKILL to the group.
     pub async fn close(&self) {
         let _ = timeout(STEP, self.call("shutdown", serde_json::json!({}), None)).await;
         self.lines.lock().unwrap().take();
-        for signal in [Signal::Terminate, Signal::Kill] {
-            if timeout(STEP, self.ended()).await.is_ok() {
-                return;
-            }
-            let _ = self.signals.send(signal).await;
+        // Without signals, `Terminate` would kill a sidecar that is still saving.
+        if timeout(STEP, self.ended()).await.is_err() && cfg!(unix) {
+            let _ = self.signals.send(Signal::Terminate).await;
+        }
+        if timeout(ENDING, self.ended()).await.is_err() {
+            let _ = self.signals.send(Signal::Kill).await;
         }
         self.ended().await;
     }

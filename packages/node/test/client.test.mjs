@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
 import { RpcError, Sidecar, SidecarExit } from "../client.mjs";
+import runtime from "../runtime.cjs";
 
 const fake = fileURLToPath(new URL("../testing/fake_sidecar.mjs", import.meta.url));
 const start = (t, ...args) => {
@@ -160,7 +161,14 @@ test("close needs no signal for a healthy sidecar and may be called twice", asyn
 
 const WINDOWS = process.platform === "win32";
 
-test("close ends a sidecar that ignores everything", async () => {
+/** Cuts short the time that `close` leaves for saving. */
+function hurry(t) {
+  const { sleep } = runtime;
+  t.mock.method(runtime, "sleep", (ms, ...rest) => sleep(Math.min(ms, 1000), ...rest));
+}
+
+test("close ends a sidecar that ignores everything", async (t) => {
+  hurry(t);
   const sidecar = Sidecar.spawn({ command: [process.execPath, fake, "--stubborn"] });
   await sidecar.call("echo");
   assert.deepEqual(await sidecar.close(), { code: null, signal: WINDOWS ? "SIGTERM" : "SIGKILL" });
@@ -169,7 +177,8 @@ test("close ends a sidecar that ignores everything", async () => {
 test(
   "close ends what a stubborn sidecar started",
   { skip: WINDOWS && "Windows has no process groups that could be killed" },
-  async () => {
+  async (t) => {
+    hurry(t);
     const sidecar = Sidecar.spawn({ command: [process.execPath, fake, "--stubborn"] });
     const grandchild = await sidecar.call("child");
     assert.ok(alive(grandchild));

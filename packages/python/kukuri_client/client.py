@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 import threading
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
@@ -17,7 +17,7 @@ from kukuri_client.launch import GRACE_S, Args, Command
 from kukuri_client.logs import Log, forward
 from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
-from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
+from kukuri_client.session import ENDING_S, TIMEOUT_S, Request, Session, timeout_of
 from kukuri_client.subscription import Subscription
 from kukuri_client.waiting import bounded
 
@@ -124,25 +124,31 @@ class Sidecar:
     def close(self) -> int:
         """Stop the process and return its exit code.
 
-        The steps are ``shutdown``, end of stdin, SIGTERM, and SIGKILL to the group. Each waits up to 2 s.
+        The steps are ``shutdown``, end of stdin, SIGTERM, and SIGKILL to the group. Each waits up to 2 s,
+        but a sidecar gets 35 s before SIGKILL, as it may be saving to a slow disk.
         """
         self._session.is_closing = True
-        try:
+        answered = threading.Event()
+        shutdown = Request("shutdown", {}, answered.set)
+        with ExitStack() as stack:
+            is_late = False
             with suppress(RpcError, SidecarExit):
-                self._session.storage_error = self._call("shutdown", timeout_s=GRACE_S).get("storage_error")
-        except TimeoutError:  # the next steps stop an unresponsive sidecar
-            self._session.storage_error = launch.NO_ANSWER
-        self._outbox.put(None)
-        for end in (self._process.terminate, lambda: launch.kill(self.pid)):
-            try:
-                self._process.wait(GRACE_S)
-                break
-            except subprocess.TimeoutExpired:
-                end()
-        code = self._process.wait()
-        for thread in self._threads:
-            if thread is not threading.current_thread():
-                thread.join(GRACE_S)
+                stack.enter_context(self._session.calling(shutdown))
+                is_late = not answered.wait(GRACE_S)
+            self._outbox.put(None)
+            for wait_s, end in ((GRACE_S, launch.terminate), (ENDING_S, launch.kill)):
+                try:
+                    self._process.wait(wait_s)
+                    break
+                except subprocess.TimeoutExpired:
+                    end(self.pid)
+            code = self._process.wait()
+            for thread in self._threads:
+                if thread is not threading.current_thread():
+                    thread.join(GRACE_S)
+        self._session.storage_error = self._session.storage_error or launch.storage_error_of(
+            shutdown, is_late=is_late
+        )
         return code
 
     def _request(

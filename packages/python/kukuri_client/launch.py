@@ -9,14 +9,15 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Union
+from typing import TYPE_CHECKING, Any, Union, cast
 
 from kukuri_client.find import bundled_program, find_sidecar, require_executable
 
 if TYPE_CHECKING:
     from kukuri_client.logs import Log
+    from kukuri_client.session import Request
 
-GRACE_S = 2.0  # how long each step of `close` waits
+GRACE_S = 2.0  # how long each step of `close` waits, except the last
 NO_ANSWER = "the sidecar did not answer `shutdown`, so it may not have saved"
 
 Command = Union[Sequence[str], "os.PathLike[str]"]
@@ -70,6 +71,20 @@ def options(env: dict[str, str] | None, log: Log | None) -> dict[str, Any]:
         "start_new_session": True,  # Ctrl-C reaches only the application, which then closes the sidecar
         "creationflags": getattr(subprocess, "CREATE_NO_WINDOW", 0),
     }
+
+
+def terminate(pid: int) -> None:
+    """Ask the process to end. On Windows there is no such signal: it would kill one that is still saving."""
+    if sys.platform != "win32":
+        with suppress(OSError):  # the process may have exited just now
+            os.kill(pid, signal.SIGTERM)
+
+
+def storage_error_of(shutdown: Request, *, is_late: bool) -> str | None:
+    """Return what a process that has exited could not save. ``is_late``: it has not answered at once."""
+    if shutdown.is_done and not shutdown.error:
+        return cast("str | None", shutdown.result.get("storage_error"))
+    return NO_ANSWER if is_late else None
 
 
 def kill(pid: int) -> None:

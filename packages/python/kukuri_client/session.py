@@ -17,6 +17,7 @@ from kukuri_client.feed import Feed
 from kukuri_client.patches import Attempts, Patch, Patches
 
 TIMEOUT_S = 30.0
+ENDING_S = 35.0  # A sidecar ends by itself within this time, of which a slow disk may take 30 s.
 LONGEST_S = 2e6  # Windows cannot wait much longer
 
 Json = dict[str, Any]  # any JSON object; rpc-schema/README.md has every field
@@ -274,7 +275,7 @@ def timeout_of(method: str, given_s: float | None) -> float:
     default_s = (
         LONGEST_S
         if method in ("account.fetch", "blob.add", "blob.get", "profile.backup", "profile.restore")
-        else TIMEOUT_S
+        else TIMEOUT_S + ENDING_S * (method in ("initialize", "shutdown"))
     )
     return default_s if given_s is None else given_s
 

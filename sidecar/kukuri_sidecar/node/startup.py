@@ -30,6 +30,7 @@ from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.node.topics.traces import Traces
 
 PROFILE_WAIT_S = 1.5  # The sidecar of a host that has just ended may live this much longer.
+ENDING_WAIT_S = 35.0  # One that says that it is ending may save for 30 s, beside its other steps.
 PROFILE_POLL_S = 0.05
 
 
@@ -67,13 +68,13 @@ def open_profile(options: NodeOptions) -> Profile | None:
 
 
 async def wait_for_profile(options: NodeOptions) -> Profile | None:
-    """Call ``open_profile`` in a thread, again for PROFILE_WAIT_S while the profile is in use."""
-    deadline = anyio.current_time() + PROFILE_WAIT_S
+    """Call ``open_profile`` in a thread, again for a while if the profile is in use."""
+    began_at = anyio.current_time()
     while True:
         try:
             return await anyio.to_thread.run_sync(open_profile, options)
-        except ProfileInUse:
-            if anyio.current_time() >= deadline:
+        except ProfileInUse as error:
+            if anyio.current_time() >= began_at + (ENDING_WAIT_S if error.is_ending else PROFILE_WAIT_S):
                 raise
         await anyio.sleep(PROFILE_POLL_S)
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Protocol
 
 from msgspec import Struct
 
 if TYPE_CHECKING:
+    from asyncio import Task
+
     from kukuri_sidecar.events import Event
     from kukuri_sidecar.node.config.file import ConfigFile
     from kukuri_sidecar.node.live_config import Configured
@@ -47,7 +49,7 @@ class _Server(Protocol):
     async def initialize(self, make_options: Callable[[], NodeOptions]) -> Node: ...
     async def configure(self, patch: Mapping[str, object], *, persist: bool, dry_run: bool) -> Configured: ...
     async def rotate(self, caller: Call, secret: SecretKey) -> Node: ...
-    def shutdown(self, deadline_s: float, caller: Call) -> Awaitable[ShutdownReport | None]: ...
+    def shutdown(self, deadline_s: float, caller: Call) -> Task[ShutdownReport | None]: ...
     def leave(self) -> None: ...
 
 

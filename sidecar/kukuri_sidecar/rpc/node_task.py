@@ -11,7 +11,7 @@ import logging
 import threading
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kukuri_sidecar.errors import ShuttingDown
 from kukuri_sidecar.net.memory_trimmer import MemoryTrimmer
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from kukuri_sidecar.wire.keys import SecretKey
 
 STOP_MARGIN_S = 0.5  # how long we keep waiting for a node that has missed its shutdown deadline
+SAVING_S = 30.0  # Ours: so much of a shutdown's waiting for the disk does not count towards its deadlines.
+DISK_POLL_S = 0.05
 
 _log = logging.getLogger(__name__)
 
@@ -51,9 +53,16 @@ class NodeTask:
     """Starts and stops the node.
 
     ``on_crash`` is called if the node's task ends unexpectedly, and ``on_loaded`` after the imports.
+    ``on_disk_wait`` gets the seconds that a shutdown has just spent waiting for the disk.
     """
 
-    def __init__(self, on_crash: Callable[[], None], on_loaded: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self,
+        on_crash: Callable[[], None],
+        on_loaded: Callable[[], None] = lambda: None,
+        on_disk_wait: Callable[[float], None] = lambda _: None,
+    ) -> None:
+        self._on_disk_wait = on_disk_wait
         self.node: Node | None = None
         self._providers: ProviderRegistry | None = None
         self._on_crash = on_crash
@@ -149,6 +158,25 @@ class NodeTask:
             self._stopping = self._loop.create_task(self._stop(deadline_s))
         return self._stopping
 
+    async def stop_within(self, seconds: float) -> None:
+        """Stop the node, and wait for that for ``seconds`` and the time that the disk takes."""
+        await self._wait_beside_disk(self.stop(seconds), seconds)
+
+    async def _wait_beside_disk(
+        self, task: asyncio.Task[Any], seconds: float, on_disk_wait: Callable[[float], None] = lambda _: None
+    ) -> None:
+        """Wait until a task is done or ``seconds`` have passed, not counting ``SAVING_S`` of a busy disk."""
+        profile, spare_s = self.node.profile if self.node else None, SAVING_S
+        while seconds > 0 and not task.done():
+            began_at = self._loop.time()
+            await asyncio.wait((task,), timeout=min(seconds, DISK_POLL_S))
+            passed_s = self._loop.time() - began_at
+            if profile and profile.busy and spare_s > 0:
+                spare_s -= passed_s
+                on_disk_wait(passed_s)
+            else:
+                seconds -= passed_s
+
     def _load(self, loading: asyncio.Future[None]) -> None:
         gc.disable()  # Imports leave little garbage, and looking for it takes a tenth of their time.
         try:
@@ -180,18 +208,25 @@ class NodeTask:
     async def _stop(self, deadline_s: float) -> ShutdownReport | None:
         if self.node is None or self._running is None:
             return None
-        report: ShutdownReport | None = None
-        try:
-            async with asyncio.timeout(deadline_s + STOP_MARGIN_S):
-                report = await self.node.shutdown(deadline_s)
-                if self._saving is not None:  # Nothing may write once the profile is unlocked.
-                    await asyncio.wait((self._saving,))
-        except TimeoutError:
+        if self.node.profile:
+            self.node.profile.note_ending()
+        shutdown = self._loop.create_task(self._shut_down(self.node, deadline_s))
+        await self._wait_beside_disk(shutdown, deadline_s + STOP_MARGIN_S, self._on_disk_wait)
+        report = shutdown.result() if shutdown.done() else None
+        if shutdown.cancel():
             _log.error("the node overran its deadline of %.1f s", deadline_s)
-        except Exception:  # only log the failure, because the process is exiting anyway
-            _log.exception("the node failed to shut down")
         self._running.cancel()
         await asyncio.wait((self._running,), timeout=STOP_MARGIN_S)
+        return report
+
+    async def _shut_down(self, node: Node, deadline_s: float) -> ShutdownReport | None:
+        try:
+            report = await node.shutdown(deadline_s)
+        except Exception:  # only log the failure, because the process is exiting anyway
+            _log.exception("the node failed to shut down")
+            return None
+        if self._saving is not None:  # Nothing may write once the profile is unlocked.
+            await asyncio.wait((self._saving,))
         return report
 
 

@@ -16,7 +16,8 @@ from typing import Any
 Json = dict[str, Any]  # a JSON object, whose values can be any JSON
 OnEvent = Callable[[Json], None]
 REQUEST_TIMEOUT_S = 60.0
-EXIT_TIMEOUT_S = 5.0  # how long to wait before killing the sidecar, which normally exits within 1.5 s
+EXIT_TIMEOUT_S = 5.0  # how long to wait for the last words of a sidecar that has failed
+KILL_S = 35.0  # The sidecar ends by itself within 1.5 s, or after 30 s more of saving to a slow disk.
 STDERR_LINES = 40  # We keep this many of the last lines that the sidecar wrote to stderr.
 
 
@@ -78,7 +79,7 @@ class Host:
         """End the sidecar, and wait until it has exited."""
         self.hang_up()
         try:
-            self._process.wait(EXIT_TIMEOUT_S)
+            self._process.wait(KILL_S)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
@@ -86,10 +87,8 @@ class Host:
     def hang_up(self) -> None:
         """Close stdin: the sidecar then leaves its topics and exits."""
         assert self._process.stdin is not None  # noqa: S101 - Popen was given PIPE
-        try:
+        with suppress(OSError):  # It has stopped reading, as it is ending already.
             self._process.stdin.close()
-        except OSError:
-            self._process.kill()
 
     def call(self, method: str, /, **params: object) -> Json:
         """Send a request and return its result. Raises RpcError and SidecarGone."""

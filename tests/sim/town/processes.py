@@ -153,6 +153,9 @@ class Spawned(Process):
     def on_grace(self, action):
         """No signal reaches a simulated process."""
 
+    def put_off(self, seconds):
+        """No watchdog ends a simulated process."""
+
     def end(self, reason):
         if self.reason is None:
             self.reason = reason

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +21,7 @@ from kukuri_client.feed import Feed
 from kukuri_client.launch import GRACE_S, Args, Command
 from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
-from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
+from kukuri_client.session import ENDING_S, TIMEOUT_S, Request, Session, timeout_of
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -115,7 +115,10 @@ class AsyncSidecar:
         with anyio.CancelScope(shield=True):
             try:
                 await self._ask_to_exit(process)
-            finally:  # asyncio's Task.cancel() ignores the shield
+            except anyio.get_cancelled_exc_class():  # asyncio's Task.cancel() ignores the shield
+                await self._await_exit(process)
+                raise
+            finally:
                 if process.returncode is None:
                     launch.kill(process.pid)
                 for pump in self._pumps:
@@ -125,20 +128,26 @@ class AsyncSidecar:
         return code
 
     async def _ask_to_exit(self, process: Process) -> None:
-        if self._pumps:
-            try:
-                with suppress(RpcError, SidecarExit):
-                    result = await self._call("shutdown", timeout_s=GRACE_S)
-                    self._session.storage_error = result.get("storage_error")
-            except TimeoutError:  # the next steps stop an unresponsive sidecar
-                self._session.storage_error = launch.NO_ANSWER
+        answered, is_late = anyio.Event(), False
+        shutdown = Request("shutdown", {}, answered.set)
+        with ExitStack() as stack:
+            if self._pumps:
+                with suppress(RpcError, SidecarExit), anyio.move_on_after(GRACE_S) as waiting:
+                    stack.enter_context(self._session.calling(shutdown))
+                    await answered.wait()
+                is_late = waiting.cancelled_caught
+            await self._await_exit(process)
+        self._session.storage_error = self._session.storage_error or launch.storage_error_of(
+            shutdown, is_late=is_late
+        )
+
+    async def _await_exit(self, process: Process) -> None:
         self._queue(None)
-        for end in (process.terminate, lambda: launch.kill(process.pid)):
-            with anyio.move_on_after(GRACE_S):
+        for wait_s, end in ((GRACE_S, launch.terminate), (ENDING_S, launch.kill)):
+            with anyio.move_on_after(wait_s):
                 await process.wait()
                 break
-            with suppress(ProcessLookupError):
-                end()
+            end(process.pid)
         await self._waiters.until(lambda: not self._pumps, GRACE_S)
 
     def _process(self) -> Process:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-from kukuri_sidecar.errors import RateLimited, SidecarError
+from kukuri_sidecar.errors import RateLimited, SidecarError, StorageError
 from kukuri_sidecar.node.history.ledger import AGAIN
 from kukuri_sidecar.node.history.steps import PAUSE_S, Background, Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
@@ -78,8 +78,11 @@ class Handover:
 
     def _send(self, device: Grant, secrets: dict[bytes, bytes]) -> Iterator[float]:
         while secrets:
-            with suppress(RateLimited):
-                self._topics.publish(
+            # Behind other messages it would wait in line, where its failure would go unseen.
+            while self._history.is_writing:
+                yield SYNC_POLL_S
+            with suppress(RateLimited, StorageError):
+                outcome = self._topics.publish(
                     *(self._history.topic.topic_id, encode_handover(secrets)),
                     neighbors_only=False,
                     queue=True,
@@ -87,6 +90,10 @@ class Handover:
                     confirm=False,
                     to_person=Heir(device.key),
                 )
-                secrets.clear()
-                return
+                saving = None if outcome.state == "waiting" else outcome.saving
+                while saving and not saving.has_ended:
+                    yield SYNC_POLL_S
+                if not (saving and saving.error):
+                    secrets.clear()
+                    return
             yield SYNC_POLL_S

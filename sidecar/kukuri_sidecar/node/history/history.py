@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Self
 
@@ -165,20 +165,6 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             history.save()
             return history
         raise ModeMismatch("this topic keeps no history: join it in mode signed with `history`")
-
-    def secure(self, topic_id: TopicId) -> Awaitable[str | None] | None:
-        """Commit a message that no neighbour has. Await what this returns: it is a warning, or None."""
-
-        async def saved(history: TopicHistory) -> str | None:
-            if await history.store.settle():
-                return None
-            cause = history.store.database.trouble or "its file is being repaired"
-            return f"the message is lost if this process ends before a member has it, as {cause}"
-
-        history = self.open.get(topic_id)
-        if history:
-            history.save()
-        return saved(history) if history and history.store.unsaved else None
 
     async def retract(
         self, history: TopicHistory, name: MessageId, of_other: RetractOther | None = None

@@ -185,12 +185,13 @@ class Ledger:
         execute_in_bulk(self.sql, "INSERT INTO entries VALUES {}", values)
 
     def _renew(self, rows: Sequence[Row]) -> Sequence[Row]:
-        """Move the messages that arrive again, and return the other rows. Ranks and summaries stay."""
+        """Move the entries that arrive again, and return the other rows. Ranks and summaries stay."""
         again = {row.position: row for row in rows if row.flags & AGAIN}
         if not again:
             return rows
-        read = f"{STUB} WHERE kind = {Kind.MESSAGE:d} AND position IN ({{}})"
-        stubs = list(map(Stub._make, execute_in_bulk(self.sql, read, [(one,) for one in again])))
+        read = f"{STUB} WHERE kind IN ({Kind.MESSAGE:d}, {Kind.RETRACTION:d}) AND position IN ({{}})"
+        found = map(Stub._make, execute_in_bulk(self.sql, read, [(one,) for one in again]))
+        stubs = [one for one in found if one.kind == again[one.position].kind]
         values = []
         for stub in stubs:
             arrival, kind, position, flags, content = again[stub.position]

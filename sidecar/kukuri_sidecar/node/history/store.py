@@ -27,6 +27,7 @@ from kukuri_sidecar.node.history.ledger import (
 from kukuri_sidecar.node.history.retention import Retention
 from kukuri_sidecar.node.history.revisions import Revisions
 from kukuri_sidecar.node.history.side_table import SideTable
+from kukuri_sidecar.node.history.staging import Staging
 from kukuri_sidecar.node.replication import sums
 from kukuri_sidecar.node.replication.sql_store import BYTES_PER_WORK, READ_BYTES, WORK_PER_QUERY, SqlStore
 from kukuri_sidecar.node.storage.database import ERRORS, Database, Values, in_bulk
@@ -76,6 +77,7 @@ class HistoryStore(SqlStore):
         self.tried = self.fetched = 0
         self.unsaved: dict[bytes, Row] = {}  # Key: source and number.
         self.unsaved_bytes = 0
+        self.staged = Staging()
         self.lost: list[bytes] = []  # Deleted messages of ours that nobody else has, for the owner to report.
         self.acked = Acked(self._query, lambda: self.is_readable)
         # The secrets of private messages that have no box for this device, and what the timeline remembers.
@@ -132,7 +134,7 @@ class HistoryStore(SqlStore):
     def is_saved(self) -> bool:
         """Whether ``commit`` has nothing to do, and none is under way."""
         has_changes = self.unsaved or self._chores or self._shared or self.acked.unsaved or self.is_untrimmed
-        has_more = self.secrets.unsaved or self.notes.unsaved or self._is_overfilled
+        has_more = self.secrets.unsaved or self.notes.unsaved or self._is_overfilled or self.staged
         return not (has_changes or has_more or self.database.is_committing)
 
     @property
@@ -487,19 +489,26 @@ class HistoryStore(SqlStore):
             return
         if self.is_saved or not self.is_writable:
             self.tried = self._last
+            self.staged.drop()
             return
+        staged = self.staged.rows(self._next_arrival)
+        self._next_arrival = next_arrival = self._next_arrival + len(staged)
         rows, chores, shared = list(self.unsaved.values()), self._chores[:], self._shared[:]
         totals, limits, wall_ms, last = copy(self.totals), self.limits, self.wall_ms(), self._last
         rebalance_from = self._rolling_below if self.is_untrimmed else None
         beside = [(table, dict(table.unsaved)) for table in self.side_tables if table.unsaved]
         marks = self.acked.changes(lambda name: min(self._source(name).low, self._source(name).evicted))
         overfills = may_overfill and self._can_put_off_evictions()
+        # A staged retraction takes the place of a message that is not saved yet.
+        inserted = (
+            [row for row in rows if row.position[TIME_BYTES:] not in self.staged] + staged if staged else rows
+        )
 
         def change(sql: sqlite3.Connection) -> tuple[Ledger, int, bool, list[Chore]]:
             ledger = Ledger(sql, totals, marks)
             retention = Retention(ledger, limits, wall_ms)
             rolling_below = 0 if rebalance_from is None else retention.rebalance(rebalance_from)
-            ledger.insert(rows, limits.permanent_bytes, wall_ms)
+            ledger.insert(inserted, limits.permanent_bytes, wall_ms)
             if shared:
                 sql.executemany("UPDATE entries SET flags = flags & ? | ? WHERE arrival = ?", shared)
             again = [chore for chore in chores if chore(ledger, retention)]
@@ -527,6 +536,10 @@ class HistoryStore(SqlStore):
                 self._chores[: len(chores)], self._shared[: len(shared)] = again, []
                 self.is_untrimmed, self._is_overfilled = is_unfinished or limits != self.limits, overfills
             self.tried = last
+            if not outcome:
+                self.staged.drop()
+            elif staged:
+                self._admit(staged, is_overtaken=self._next_arrival != next_arrival)
             self.on_commit()
 
         database.commit(change, done)
@@ -574,6 +587,20 @@ class HistoryStore(SqlStore):
                 self.revisions.void()
         self.totals = ledger.totals
         self.lost += (content for number, content in ledger.lost.items() if number not in self.acked)
+
+    def _admit(self, rows: list[Row], *, is_overtaken: bool) -> None:
+        """Let readers see the staged rows that a commit has saved."""
+        self.tried = rows[-1].arrival
+        self._last = max(self._last, self.tried)
+        if is_overtaken:  # Whoever has read a row that came during the commit is past these.
+            self.revisions.void()
+            rows = [self._move_to_end(row) for row in rows]
+        self.staged.stored(rows)
+
+    def _move_to_end(self, row: Row) -> Row:
+        if (other := self.unsaved.get(row.position[TIME_BYTES:])) and other.kind > row.kind:
+            return row
+        return self._put(row._replace(arrival=self._next_arrival, flags=row.flags | AGAIN))
 
     def _source(self, name: bytes) -> Source:
         if (source := self._sources.get(name)) is None:

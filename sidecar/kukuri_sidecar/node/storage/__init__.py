@@ -33,7 +33,8 @@ A record of a group's log is flushed before it is sent or its call is answered. 
 What happens on failure
 -----------------------
 A commit that fails changes nothing. The file gets a ``trouble``, which health reports, and is tried again
-every second. Meanwhile writes to the state fail, new messages wait in memory, and nothing is fetched.
+every second. Meanwhile writes to the state fail, as do messages that no neighbour takes. Other messages wait
+in memory, and nothing is fetched.
 
 A damaged file is moved aside, and its intact rows are copied into a new one. If another program replaces a
 file that we have open, as sync clients do, we notice it before the next answer and write our content back.

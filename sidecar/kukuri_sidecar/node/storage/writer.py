@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 import anyio
 
 from kukuri_sidecar.net.worker_thread import Job, WorkerThread
+from kukuri_sidecar.node.storage.busy import Busy
 from kukuri_sidecar.node.storage.open_files import OpenFiles
 from kukuri_sidecar.node.storage.profile import Profile
 
@@ -29,6 +30,7 @@ class Writer:
 
     def __init__(self, profile: Profile | None) -> None:
         self.profile = profile
+        self._busy = profile.busy if profile else Busy()
         self.writing, self.reading = OpenFiles(), OpenFiles()
         # The files whose connections keep their page cache, the most recently used last.
         self.write_cached: dict[Any, None] = {}
@@ -55,7 +57,8 @@ class Writer:
 
         def run() -> Callable[[], None]:
             try:
-                return partial(report, job())
+                with self._busy.working():
+                    return partial(report, job())
             except Exception as exc:
                 return partial(report, exc)
 

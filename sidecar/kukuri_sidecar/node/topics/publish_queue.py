@@ -46,6 +46,8 @@ class Queue:
         self._messages: deque[QueuedMessage] = deque()
         self._stored = 0
         self._stored_bytes = 0
+        self.saving = 0  # The messages that will be added if their commit succeeds.
+        self._saving_bytes = 0
         self._expires_at = inf  # No message expires before this time.
 
     def __len__(self) -> int:
@@ -68,13 +70,14 @@ class Queue:
 
     def require_room_in(self, limits: HistoryLimits, size: int) -> None:
         """Raise LimitReached if storing ``size`` more bytes would evict a message that nobody else has."""
+        size += self._saving_bytes
         if limits.forever_bytes and self._stored_bytes + size <= limits.permanent_bytes:
             # Such a history has room for more than memory should hold, and supplies the oldest by itself.
             while self._stored >= limits.max_messages or self._stored_bytes >= MAX_STORED_BYTES:
                 self.withdraw(next(one.message_id for one in self._messages if one.is_stored), "stored")
             return
         for name, used, most in (
-            ("messages", self._stored + 1, limits.max_messages),
+            ("messages", self._stored + self.saving + 1, limits.max_messages),
             ("bytes", self._stored_bytes + size, limits.max_bytes),
         ):
             if used > most:
@@ -84,6 +87,11 @@ class Queue:
                     max=most,
                     retry_at_ms=None,
                 )
+
+    def count_saving(self, content: bytes, sign: int) -> None:
+        """Reserve room for a message that is being saved, or with the ``sign`` -1 free it."""
+        self.saving += sign
+        self._saving_bytes += sign * len(content)
 
     def add(self, message: QueuedMessage) -> None:
         """Append a message. Raises LimitReached if the queue is full."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Protocol
 
+from kukuri_sidecar.node.topics.saving import Saving
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.delivery import Flaw
 from kukuri_sidecar.wire.envelope import Envelope
@@ -39,7 +40,13 @@ class Recorder(Protocol):
         """The delivery marks of our own messages."""
 
     def can_store(self, size: int) -> bool:
-        """Return whether an envelope of ``size`` bytes can be stored."""
+        """Return whether an envelope of ``size`` bytes can be stored now."""
+
+    def fits(self, size: int) -> bool:
+        """Return whether the limits allow an envelope of ``size`` bytes."""
+
+    def require_writable(self) -> None:
+        """Raise StorageError while the disk is known to fail."""
 
     def is_reaction(self, payload: bytes) -> bool:
         """Return whether readers take a payload for a reaction to a message."""
@@ -65,8 +72,11 @@ class Recorder(Protocol):
     def record_own(self, content: bytes, envelope: Envelope) -> None:
         """Store a message that we are sending."""
 
-    def record_alone(self, content: bytes, envelope: Envelope) -> None:
-        """Save a message of ours at once. If it is deleted before a neighbour has it, the host is told."""
+    def record_alone(self, content: bytes, envelope: Envelope, on_end: Callable[[bool], None]) -> Saving:
+        """Store a message of ours if a commit saves it, and tell ``on_end`` whether it has.
+
+        A failure also ends all later ones. If it is deleted before a neighbour has it, the host is told.
+        """
 
     def record_sent(self, content: bytes, envelope: Envelope) -> None:
         """Note that a message of ours has left the queue."""

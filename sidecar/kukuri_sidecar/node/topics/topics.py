@@ -328,6 +328,7 @@ class Topics(Service):
         Raises UnknownTopic, MessageTooLarge (with the exact limit), NoNeighbors (if ``queue`` is False),
         RateLimited (we publish too fast or the neighbours are behind), LimitReached (too many messages are
         pending) or DuplicateMessage (peers would drop the payload because they have seen it recently).
+        A stored message that is queued raises StorageError, at once or from its ``saving``.
         With ``wait``, returns a ``Turn`` to await in place of RateLimited.
         """
         series = Series.NEIGHBORS if neighbors_only else Series.KEPT if keep else Series.LIVE_ONLY

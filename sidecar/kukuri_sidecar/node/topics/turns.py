@@ -10,7 +10,14 @@ import anyio
 
 from kukuri_sidecar.errors import LimitReached, RateLimited, SidecarError, UnknownTopic
 from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.node.topics.publisher import MAX_SENT_AT_ONCE, Outgoing, Published, Publisher, check_size
+from kukuri_sidecar.node.topics.publisher import (
+    MAX_SENT_AT_ONCE,
+    Outgoing,
+    Published,
+    Publisher,
+    awaits_disk,
+    check_size,
+)
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.ids import TopicId
 
@@ -66,7 +73,7 @@ class Turns:
 
     def publish(self, topic: Topic, message: Outgoing) -> Published | Turn:
         """Publish at once, or raise RateLimited; a message never overtakes one that waits."""
-        if topic.topic_id in self._for_disk or topic.access.awaits_disk():
+        if topic.topic_id in self._for_disk or awaits_disk(topic, message):
             outcome = self.wait(topic, message)
             self._for_disk.add(topic.topic_id)
             return outcome

@@ -74,7 +74,7 @@ def group_send_private(
     node, topic_id = call.server.node, read_topic_id(params.topic_id, "topic_id")
     person = bytes(read_topic_id(params.person, "person"))
     outcome, warnings = send_private(node.groups, topic_id, person, params.payload_b64)
-    answer = answer_publish(call, topic_id, outcome)
+    answer = answer_publish(outcome)
     if isinstance(answer, TopicPublishResult):
         return GroupSendPrivateResult(**asdict(answer), warnings=warnings)
 

@@ -5,8 +5,10 @@ The process imports this module at launch.
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import Awaitable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any
 
 from msgspec import Meta, Raw, field
@@ -241,14 +243,18 @@ def shutdown(call: Call, params: ShutdownParams) -> Awaitable[ShutdownResult]:
     """Stop the node and end the process.
 
     The node notifies its neighbours and closes its connections. The process then responds and exits with code
-    0. Closing stdin triggers the same shutdown, without a response.
+    0. Closing stdin triggers the same shutdown, without a response. A slow disk gets up to 30 s more, to save
+    what was accepted.
     """
     call.after_answer(call.server.leave)
     return _shutdown_result(call, call.server.shutdown(params.deadline_ms / MS_PER_S, call))
 
 
-async def _shutdown_result(call: Call, stopping: Awaitable[ShutdownReport | None]) -> ShutdownResult:
-    report = await stopping
+async def _shutdown_result(call: Call, stopping: asyncio.Task[ShutdownReport | None]) -> ShutdownResult:
+    while not stopping.done():
+        with suppress(asyncio.CancelledError):  # A host that has closed stdin still learns what is saved.
+            await asyncio.wait((stopping,))
+    report = stopping.result()
     if report is None:
         is_graceful = not call.server.has_node
         return ShutdownResult(

@@ -173,6 +173,6 @@ async def _send(call: Call, topic_id: TopicId, target: Found, payload: bytes) ->
         outcome = node.topics.publish(
             topic_id, payload, neighbors_only=False, queue=True, queue_ttl_s=None, confirm=False, wait=True
         )
-    answer = answer_publish(call, topic_id, outcome)
+    answer = answer_publish(outcome)
     answer = with_warning(answer, warning) if warning else answer
     return answer if isinstance(answer, TopicPublishResult) else await answer

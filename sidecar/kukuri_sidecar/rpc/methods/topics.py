@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from asyncio import CancelledError
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Literal
@@ -170,8 +170,8 @@ class TopicPublishResult(Result):
     note: Annotated[
         str | UnsetType,
         Meta(
-            description="A warning: the history could not save a `queued` message, a public message has the "
-            "ticket of a private file, or a private edit names a public file."
+            description="A warning: a public message has the ticket of a private file, or a private edit "
+            "names a public file."
         ),
     ] = UNSET
     expires_in_ms: Annotated[
@@ -320,6 +320,9 @@ def topic_publish(
     received it. In mode `signed`, every member then gets the message or a `topic.gap` that names it. To send
     to several topics at once, use a JSON-RPC batch.
 
+    A message that is `queued` in a history is answered once it is saved, even if the call is cancelled. If it
+    cannot be saved, the call fails with `storage_error`, and the message is never shown or sent.
+
     Members drop a message as a duplicate if they saw the same bytes in the last 90 s. If you joined the topic
     with mode `raw`, a repeated payload therefore fails with `duplicate_message`. With mode `auto`, the node
     makes the repeat unique by sending it as a signed message, which adds 115 bytes. If that would exceed the
@@ -343,7 +346,7 @@ def topic_publish(
         with_expiry=params.with_expiry,
         wait=params.if_busy == "wait",
     )
-    answer = answer_publish(call, topic_id, outcome)
+    answer = answer_publish(outcome)
     warning = public_warning(params.payload_b64)
     return with_warning(answer, warning) if warning else answer
 
@@ -376,44 +379,30 @@ def with_warning(
     return add(answer) if isinstance(answer, TopicPublishResult) else later(answer)
 
 
-def answer_publish(
-    call: Call, topic_id: TopicId, outcome: Published | Turn
-) -> TopicPublishResult | Awaitable[TopicPublishResult]:
-    """Return the result once the message has had its turn and, if it is queued, is saved."""
-    secure = partial(call.server.node.history.secure, topic_id)
+def answer_publish(outcome: Published | Turn) -> TopicPublishResult | Awaitable[TopicPublishResult]:
+    """Return the result once the message has had its turn and, if no neighbour takes it, is saved."""
     if outcome.state == "waiting":
-        return _in_turn(outcome, secure)
-    return _once_saved(outcome, secure)
+        return _in_turn(outcome)
+    return _once_saved(outcome) if outcome.saving else _result(outcome)
 
 
-_Secure = Callable[[], Awaitable[str | None] | None]
-
-
-async def _in_turn(turn: Turn, secure: _Secure) -> TopicPublishResult:
+async def _in_turn(turn: Turn) -> TopicPublishResult:
     try:
         published = await turn.result()
     except CancelledError:
         if turn.withdraw():
             raise
         published = await turn.result()
-    result = _once_saved(published, secure)
-    return result if isinstance(result, TopicPublishResult) else await result
+    return await _once_saved(published)
 
 
-def _once_saved(published: Published, secure: _Secure) -> TopicPublishResult | Awaitable[TopicPublishResult]:
-    """Nobody else has a queued message, so it must survive a kill before the host is answered."""
-    if published.state != "queued" or (saving := secure()) is None:
-        return _result(published)
-
-    async def later() -> TopicPublishResult:
-        with suppress(CancelledError):  # It is published, so a cancelled call must not say otherwise.
-            return _result(published, await saving)
-        return _result(published)
-
-    return later()
+async def _once_saved(published: Published) -> TopicPublishResult:
+    if published.saving:
+        await published.saving.wait()
+    return _result(published)
 
 
-def _result(published: Published, note: str | None = None) -> TopicPublishResult:
+def _result(published: Published) -> TopicPublishResult:
     envelope = published.envelope
     session, seq, time_ms = (
         (envelope.session, envelope.seq, envelope.ts_ms) if envelope else (None, None, None)
@@ -426,6 +415,5 @@ def _result(published: Published, note: str | None = None) -> TopicPublishResult
         session,
         seq,
         time_ms,
-        note or UNSET,
-        expires_in_ms,
+        expires_in_ms=expires_in_ms,
     )

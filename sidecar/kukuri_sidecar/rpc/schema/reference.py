@@ -118,7 +118,8 @@ who joins a topic of the same name is found automatically, on the local network 
 - 288 calls may wait for the network: `peer.connect`, `peer.send`, `discovery.resolve`, `discovery.publish`
   and `diagnostics.run`. Further ones fail with `limit_reached`; all other methods are still answered.
 - To cancel a request, send the notification `$/cancelRequest` with its id: `{"id": 7}`.
-- To end the process, call `shutdown` or close its stdin. After stdin is closed, it exits within 1.5 s.
+- To end the process, call `shutdown` or close its stdin. After stdin is closed, it exits within 1.5 s. A slow
+  disk gets up to 30 s more, so do not kill it before 35 s have passed.
 
 | Exit code | Meaning |
 |---|---|

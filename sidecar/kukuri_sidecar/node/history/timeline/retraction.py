@@ -6,6 +6,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from itertools import chain
 
+import anyio
+
 from kukuri_sidecar.errors import SidecarError, UnknownMessage
 from kukuri_sidecar.node.history.files import DUE, HAS_EDITED
 from kukuri_sidecar.node.history.folding import attachment_of
@@ -16,7 +18,7 @@ from kukuri_sidecar.node.history.steps import Background, Steps, run
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
-from kukuri_sidecar.wire.history import retraction_scope
+from kukuri_sidecar.wire.history import TIME_BYTES, position_of, retraction_scope
 from kukuri_sidecar.wire.ids import MessageId
 from kukuri_sidecar.wire.reconcile import Kind
 
@@ -35,11 +37,19 @@ async def retract(history: TopicHistory, name: MessageId, of_other: RetractOther
 async def retract_one(
     history: TopicHistory, message: Envelope, name: MessageId, of_other: RetractOther | None
 ) -> None:
-    """Retract just this message."""
+    """Retract just this message. Without a neighbour, raises StorageError if that cannot be saved."""
     if message.author == history.topic.context.secret.endpoint_id:
-        while history.topic.access.awaits_disk():
-            await history.store.database.writer.drained()
-        _retract_own(history, message, name)
+        store, position = history.store, position_of(message)
+        while history.topic.access.awaits_disk() or position[TIME_BYTES:] in store.staged:
+            await store.settle()
+            await store.database.writer.drained()
+            await anyio.lowlevel.checkpoint()
+        if history.topic.join.neighbors:
+            _retract_own(history, message, name)
+        elif store.is_new(Kind.RETRACTION, position):
+            content = _seal(history, message, name)
+            if envelope := parse_envelope(content):
+                await history.retract_alone(envelope, content).wait()
     elif of_other:
         await of_other(message, name)
 
@@ -125,14 +135,17 @@ def _hidden_edits(
 
 
 def _retract_own(history: TopicHistory, message: Envelope, name: MessageId) -> None:
+    history.replace(_seal(history, message, name), tells_host=False)
+    history.offer()
+
+
+def _seal(history: TopicHistory, message: Envelope, name: MessageId) -> bytes:
     topic = history.topic
     topic.access.require_writer()
-    content = topic.access.seal(
+    return topic.access.seal(
         *(topic.context.secret, bytes(name), topic.context.rng.getrandbits),
         ts_ms=message.ts_ms,
         session=message.session,
         seq=message.seq,
         scope=retraction_scope(topic.topic_id),
     )
-    history.replace(content, tells_host=False)
-    history.offer()
