@@ -11,7 +11,7 @@ elif sys.version_info >= (3, 11):
 else:
     from typing import TypedDict
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "profile_too_new", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "join_declined", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "profile_too_new", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_caught_up", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "join_declined", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class EventHeader(TypedDict, total=False):
     """The fields common to all events. Type-specific fields follow in the same JSON object."""
@@ -2303,8 +2303,17 @@ class StateEntry(TypedDict, total=False):
     person: Required[str | None]
     """The person whose device that is; null outside groups."""
 
+class StateGetParams(TypedDict, total=False):
+    """Params of `state.get`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    key: Required[str]
+    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>`, or in a group the person `<id>`, can write the keys that begin with `~<id>/`."""
+    partial: bool
+    """true: answer at once with what has arrived, even before this device's first catch-up."""
+
 class StateGetResult(TypedDict, total=False):
-    """Result of `state.get`. If the key has no value, all other fields are null."""
+    """Result of `state.get`. If the key has no value, the value, author and time are null."""
     key: Required[str]
     """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>`, or in a group the person `<id>`, can write the keys that begin with `~<id>/`."""
     value_b64: Required[str | None]
@@ -2315,9 +2324,11 @@ class StateGetResult(TypedDict, total=False):
     """The write's stamp, see `state.set`."""
     person: Required[str | None]
     """The person whose device that is; null outside groups."""
+    partial: bool
+    """true if this device's first catch-up has not ended, so that keys may be missing."""
 
 class StateKeyParams(TypedDict, total=False):
-    """Params of `state.get` and `state.delete`."""
+    """Params of `state.delete`."""
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     key: Required[str]
@@ -2335,6 +2346,8 @@ class StateListParams(TypedDict, total=False):
     """Only keys that come after this one in the listing's order; pass `next`."""
     reverse: bool
     """true: the highest key comes first."""
+    partial: bool
+    """true: answer at once with what has arrived, even before this device's first catch-up."""
 
 class StateListResult(TypedDict, total=False):
     """One page of entries, in the order of their keys."""
@@ -2346,6 +2359,8 @@ class StateListResult(TypedDict, total=False):
     """The `version` of the topic's latest `state.changed`; 0: none yet."""
     full: Required[bool]
     """true: this node lacks writes because of its `max_bytes`."""
+    partial: bool
+    """true if this device's first catch-up has not ended, so that keys may be missing."""
 
 class StateParams(TypedDict, total=False):
     """How much shared state this node keeps for a topic."""
@@ -2381,6 +2396,8 @@ class StateSyncedEvent(EventHeader, total=False):
     """true: this node has all that its neighbours have. false: none of them keeps the state, one has failed to answer, this node's disk fails, or it is `full`."""
     full: Required[bool]
     """true: this node lacks writes because of its `max_bytes`."""
+    partial: bool
+    """true if this device's first catch-up goes on, as no neighbour has had it all."""
 
 class StateWrite(TypedDict, total=False):
     """One key of a write."""
@@ -3750,7 +3767,7 @@ class Call(Protocol):
         """Set keys of a topic's shared state. It also works alone, and in a paused topic."""
     @overload
     def __call__(
-        self, method: Literal["state.get"], /, *, timeout_s: float = ..., **params: Unpack[StateKeyParams]
+        self, method: Literal["state.get"], /, *, timeout_s: float = ..., **params: Unpack[StateGetParams]
     ) -> StateGetResult:
         """Read one key from this node's copy of a topic's shared state, which `topic.sync` waits for."""
     @overload
@@ -4242,7 +4259,7 @@ class AsyncCall(Protocol):
         """Set keys of a topic's shared state. It also works alone, and in a paused topic."""
     @overload
     async def __call__(
-        self, method: Literal["state.get"], /, *, timeout_s: float = ..., **params: Unpack[StateKeyParams]
+        self, method: Literal["state.get"], /, *, timeout_s: float = ..., **params: Unpack[StateGetParams]
     ) -> StateGetResult:
         """Read one key from this node's copy of a topic's shared state, which `topic.sync` waits for."""
     @overload

@@ -346,8 +346,18 @@ class Store {
       const { complete: isComplete } = await this.#room.synced({ timeoutMs: CATCH_UP_MS });
       onWaited();
       // The answer can overtake the changes that the watch gets.
-      if (isComplete && !signal.aborted && this.#hasRead(await this.#room.state.list({ prefix: PREFIX }))) return this.#options.onSynced();
+      if (isComplete && !signal.aborted && (await this.#hasReadAll())) return this.#options.onSynced();
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS).unref?.());
+    }
+  }
+
+  /** The neighbours may be newcomers too, and an app fills an empty document when it is synced. */
+  async #hasReadAll() {
+    try {
+      return this.#hasRead(await this.#room.state.list({ prefix: PREFIX }));
+    } catch (error) {
+      if (error.kind !== "not_caught_up") throw error;
+      return false;
     }
   }
 

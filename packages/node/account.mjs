@@ -82,7 +82,7 @@ export class AccountView {
     const told = await call("account.get");
     if (this.store && told.store !== this.store) this.state.reload();
     this.store = told.store; // From now on its events count, as one may overtake the name's answer.
-    const name = told.store ? nameIn(await call("state.get", { topic_id: told.store, key: NAME_KEY })) : null;
+    const name = told.store ? nameIn(await call("state.get", { topic_id: told.store, key: NAME_KEY, partial: true })) : null;
     const before = this.#info?.name ?? null;
     const info = (this.#info = infoOf(told, name, id()));
     if (name && name !== before) for (const one of names()) void one.adopt(before);
@@ -94,11 +94,11 @@ export class AccountView {
     return info;
   }
 
-  /** @param {string} method @param {object} params */
-  async #inStore(method, params) {
+  /** @param {string} method @param {object} params @param {{ signal?: AbortSignal }} [options] */
+  async #inStore(method, params, options) {
     if (!this.store) await this.read();
     if (!this.store) throw new Error(NO_SETTINGS);
-    return await this.#node.call(method, { topic_id: this.store, ...params });
+    return await this.#node.call(method, { topic_id: this.store, ...params }, options);
   }
 }
 

@@ -116,6 +116,7 @@ export class LastingNames {
 
   /** Until it has caught up, a device may not know of a name that another has chosen for this group. */
   async #isCurrent() {
+    if ((await this.#room.get(this.#ownKey)).partial) return false;
     return this.#room.group.view.people.flatMap(({ devices }) => devices).length === 1 || (await this.#room.isSynced());
   }
 

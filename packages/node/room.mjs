@@ -56,7 +56,7 @@ export class Room {
     this.#names = new LastingNames({
       group: this.#group,
       mine: () => this.state.mine,
-      read: (key) => node.call("state.get", { topic_id, key }),
+      read: (key) => node.call("state.get", { topic_id, key, partial: true }),
       get: (key) => this.#state.get(key),
       write: (entries) => this.#state.write(entries),
       accountName: node.accountName,

@@ -427,13 +427,24 @@ export interface RoomEntry<Value = any> {
   own: boolean;
 }
 
-export interface ListOptions {
+export interface ListOptions extends StateReadOptions {
   prefix?: string;
   /** Default: all. */
   limit?: number;
   /** Start after this key, in the direction of the list. */
   after?: string | null;
   reverse?: boolean;
+}
+
+/**
+ * Until a device's first catch-up has ended, a read waits up to 20 s for what has not arrived. Then, or if nobody is
+ * connected, it fails with `not_caught_up` in a group or an account.
+ * @group Rooms
+ */
+export interface StateReadOptions {
+  /** Answers at once with what has arrived. Do not write a default because of such an answer. */
+  partial?: boolean;
+  signal?: AbortSignal;
 }
 
 /**
@@ -452,9 +463,9 @@ export interface SharedState<Value = any, ValueIn = any> {
   /** Deletes a key for all members. */
   delete(key: string): Promise<void>;
   /** Any member may have written the value: check it before you use it. */
-  get(key: string): Promise<Value | undefined>;
+  get(key: string, options?: StateReadOptions): Promise<Value | undefined>;
   /** Returns a key's value with its author and time. */
-  entry(key: string): Promise<RoomEntry<Value> | undefined>;
+  entry(key: string, options?: StateReadOptions): Promise<RoomEntry<Value> | undefined>;
   /** Returns entries in key order. */
   list(options?: ListOptions): Promise<RoomEntry<Value>[]>;
   /** The entries in key order, now and after each change; a slow reader gets the latest. It ends with the room or `signal`. */

@@ -28,6 +28,7 @@ export class State {
   #screens = new Set();
   #writes;
   #isFull = false;
+  #isPartial = false;
   #end = null;
 
   /** `room` has `emit`, `hears`, `person`, `checks`, `names`, `backlog`, `isKeeper`, `maxPayloadBytes` and `attach`, which takes what only the room may call. */
@@ -37,7 +38,7 @@ export class State {
     this.#writes = new Writes(node);
     room.attach({
       hear: (event, run) => this.#hear(event, run),
-      get: (key) => this.#get(key),
+      get: (key) => this.#get(key, true),
       write: (entries) => this.#write("state.set", { entries }),
       reload: () => this.#watches.forEach((watch) => watch.reload()),
       stopped: () => this.#watches.forEach((watch) => watch.stopped()),
@@ -74,25 +75,30 @@ export class State {
     await this.#shown([[key, null]], this.#write("state.delete", { key: checked(key) }));
   }
 
-  async get(key) {
-    return (await this.entry(key))?.value;
+  async get(key, options = {}) {
+    return (await this.#read("get", key, options))?.value;
   }
 
-  async entry(key) {
-    const [entry] = await this.#entries([await this.#get(key)]);
+  entry(key, options = {}) {
+    return this.#read("entry", key, options);
+  }
+
+  async #read(what, key, options) {
+    checkOptions(what, options, ["partial", "signal"]);
+    const [entry] = await this.#entries([await this.#get(key, options.partial, options.signal)]);
     return entry?.value === undefined ? undefined : entry;
   }
 
   async list(options = {}) {
-    checkOptions("list", options, ["prefix", "limit", "after", "reverse"]);
-    const { prefix = "", limit = Infinity, reverse = false } = options;
+    checkOptions("list", options, ["prefix", "limit", "after", "reverse", "partial", "signal"]);
+    const { prefix = "", limit = Infinity, reverse = false, signal } = options;
     if (!(limit >= 1) || Math.floor(limit) !== limit) throw new TypeError("limit must be a whole number of entries, at least 1");
     const entries = [];
-    let { after = null } = options;
+    let { after = null, partial = false } = options;
     do {
-      const page = await this.#page({ prefix: checked(prefix), after, reverse, limit: Math.min(PAGE_ENTRIES, limit - entries.length) });
+      const page = await this.#page({ prefix: checked(prefix), after, reverse, partial, limit: Math.min(PAGE_ENTRIES, limit - entries.length) }, signal);
       entries.push(...page.entries);
-      after = page.next;
+      [after, partial] = [page.next, true]; // The first page has done the waiting.
     } while (after !== null && entries.length < limit);
     return entries;
   }
@@ -100,12 +106,12 @@ export class State {
   watch(options = {}) {
     checkOptions("watch", options, ["prefix", "signal", "frozen"]);
     const { prefix = "", signal, frozen = false } = options;
-    return iterate(...this.#watch(prefixScope(checked(prefix), (params) => this.#page(params)), { frozen }, signal));
+    return iterate(...this.#watch(prefixScope(checked(prefix), (params) => this.#page({ ...params, partial: true })), { frozen }, signal));
   }
 
   /** See `follow` in unseen.mjs. */
   [FOLLOW]({ scopeOf, signal, screen, patient, ...form }) {
-    const scope = scopeOf((params) => patient(() => this.#page({ ...params, prefix: checked(params.prefix) })));
+    const scope = scopeOf((params) => patient(() => this.#page({ ...params, prefix: checked(params.prefix), partial: true })));
     const [watch] = this.#watch(scope, form, signal, { run: () => patient(this.#node.run), isDeath: this.#node.isDeath });
     if (screen && !signal.aborted) this.#screens.add(screen);
     signal.addEventListener("abort", () => this.#screens.delete(screen));
@@ -114,7 +120,7 @@ export class State {
       if (note) warn(note);
       return version;
     };
-    return { watch, write, isDeath: this.#node.isDeath };
+    return { watch, write, isDeath: this.#node.isDeath, isPartial: () => this.#isPartial };
   }
 
   #watch(scope, form, signal, node = this.#node) {
@@ -131,9 +137,9 @@ export class State {
     return [watch, close];
   }
 
-  async #get(key) {
+  async #get(key, partial = false, signal = undefined) {
     await this.#writes.ended;
-    return await this.#call("state.get", { key: checked(key) });
+    return await this.#call("state.get", { key: checked(key), partial }, signal);
   }
 
   async #set(pairs, paramsOf) {
@@ -163,15 +169,16 @@ export class State {
     return this.#explained(params, this.#room.backlog.add(this.#writes.add(method, params, check)));
   }
 
-  async #page(params) {
+  async #page(params, signal) {
     await this.#writes.ended;
-    const page = await this.#call("state.list", params);
+    const page = await this.#call("state.list", params, signal);
+    this.#isPartial = page.partial ?? false;
     this.#setFull(page.full);
     return { ...page, entries: (await this.#entries(page.entries)).filter(({ value }) => value !== undefined) };
   }
 
-  #call(method, params) {
-    return this.#explained(params, this.#node.inTopic(method, params));
+  #call(method, params, signal) {
+    return this.#explained(params, this.#node.inTopic(method, params, signal && { signal }));
   }
 
   async #explained(params, answer) {
@@ -187,6 +194,7 @@ export class State {
 
   async #hear(event, run) {
     if (event.type === "state.synced") {
+      this.#isPartial = event.partial ?? false;
       void this.#room.names.refresh();
       return this.#setFull(event.full);
     }

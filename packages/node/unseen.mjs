@@ -25,7 +25,7 @@ import { patiently } from "./stores/core.mjs";
 /**
  * @param {Room} room
  * @param {{ scopeOf(page: ReadPage): Scope, signal: AbortSignal, changes?: boolean, screen?: Screen }} options
- * @returns {{ watch: Watch, write(changes: Change[]): Promise<number>, isDeath(error: unknown): boolean }}
+ * @returns {{ watch: Watch, write(changes: Change[]): Promise<number>, isDeath(error: unknown): boolean, isPartial(): boolean }}
  */
 export function follow(room, options) {
   const patient = (/** @type {() => Promise<unknown>} */ read) => patiently(options.signal, read);

@@ -29,6 +29,7 @@ FORKED = {
     "electron_guide",
     "feed",
     "files",
+    "first_catch_up",
     "inspector",
     "keep",
     "keychain",
@@ -53,7 +54,7 @@ FORKED = {
 # Of those, these and the long ones get the frozen program only in `make test-slow`, as many others start it.
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
-    *("changes", "early", "moderation", "packaged", "previews", "realms", "tables_edits"),
+    *("changes", "early", "first_catch_up", "moderation", "packaged", "previews", "realms", "tables_edits"),
 }
 SUFFIX = ".test.mjs"
 

@@ -63,6 +63,7 @@ CONTRACT = {
     "handler_failed": 1312,
     "request_timeout": 1313,
     "not_owner": 1320,
+    "not_caught_up": 1321,
     "not_admitted": 1330,
     "invitation_expired": 1331,
     "invitation_used": 1332,

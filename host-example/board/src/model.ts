@@ -57,7 +57,7 @@ export async function moveCard(room: BoardRoom, card: Card, lane: Lane, next?: C
 export async function deleteCard(room: BoardRoom, { id, title }: Card) {
   await room.state.setMany([`card/${id}`, `place/${id}`, `${room.state.mine}read/${id}`].map((key) => [key, undefined] as const));
   for (const prefix of [`comment/${id}/`, `picture/${id}/`]) {
-    for (const { key } of await room.state.list({ prefix })) await room.state.delete(key);
+    for (const { key } of await room.state.list({ prefix, partial: true })) await room.state.delete(key);
   }
   await room.send({ did: "deleted", card: title });
 }

@@ -213,8 +213,23 @@ export class Talks {
 
   /** Gives our person a name in a group's shared state, and reads those of the others. */
   async #shareNames(room: Room, signal: AbortSignal) {
-    // A linked device may not have received its person's name yet.
-    if (room.hasPersonKey && (await room.state.get(`${room.state.mine}name`)) === undefined) await this.#sign(room);
+    await Promise.all([this.#signIfNameless(room, signal), this.#readNames(room, signal)]);
+  }
+
+  /** A linked or restored device may not have received its person's name yet. */
+  async #signIfNameless(room: Room, signal: AbortSignal) {
+    while (room.hasPersonKey && !signal.aborted) {
+      try {
+        if ((await room.state.get(`${room.state.mine}name`)) === undefined) await this.#sign(room);
+        return;
+      } catch (error) {
+        if ((error as { kind?: string }).kind !== "not_caught_up") throw error;
+        await new Promise((resolve) => setTimeout(resolve, 1000));
+      }
+    }
+  }
+
+  async #readNames(room: Room, signal: AbortSignal) {
     for await (const entries of room.state.watch({ prefix: "~", signal })) {
       hearNames(this.world, room.id, entries);
       this.changed();

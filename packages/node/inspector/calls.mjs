@@ -73,7 +73,7 @@ export const CALLS = {
     const group = topic?.standing ? await inRoom("group.members") : {};
     const { people = [] } = group;
     const nameAt = async (/** @type {string} */ key) => {
-      const { value_b64 } = topic?.standing && topic.shared_state && topic.access !== "keeper" ? await inRoom("state.get", { key }) : { value_b64: null };
+      const { value_b64 } = topic?.standing && topic.shared_state && topic.access !== "keeper" ? await inRoom("state.get", { key, partial: true }) : { value_b64: null };
       return value_b64 ? content(value_b64) : undefined;
     };
     const shown = [];
@@ -93,7 +93,7 @@ export const CALLS = {
 
   async state({ call, inRoom, query: { prefix = "", room = "" } }) {
     if (!/^[0-9a-f]{64}$/.test(room) || (await isStore(call, room))) throw new Error("There is no such room.");
-    const page = await inRoom("state.list", { prefix, limit: 200 });
+    const page = await inRoom("state.list", { prefix, limit: 200, partial: true });
     return { rows: page.entries.map(stateEntry), isCut: page.next !== null }; // `next` is a key, and so may hold a secret.
   },
 

@@ -54,6 +54,11 @@ export class Rows {
     });
   }
 
+  /** Whether a row that looks new may only not have arrived yet. */
+  get isPartial() {
+    return this.#state.isPartial();
+  }
+
   get homes() {
     return [...this.#stored.keys(), ...this.#unseen.groups];
   }

@@ -45,7 +45,8 @@ export function readTransaction(store, rows, view, wasDeleted) {
         continue;
       }
       const row = store.getRow(table, id);
-      const names = Object.keys(isNew ? row : changed);
+      // TinyBase fills a new row with defaults, which would replace the cells that have not arrived yet.
+      const names = Object.keys(isNew ? row : changed).filter((cell) => !(isNew && rows.isPartial && view.isDefault(table, cell, row[cell])));
       /** @type {Map<string, unknown>} */
       const wanted = new Map(names.map((cell) => [keyOf(table, id, cell), row[cell]]));
       result.edits.set(home, isNew ? wanted.set(home, true) : wanted);

@@ -30,6 +30,11 @@ export class View {
     return Object.values(this.#tables[table] ?? {}).some((cell) => cell.required && cell.default === undefined);
   }
 
+  /** @param {string} table @param {string} cell @param {unknown} value */
+  isDefault(table, cell, value) {
+    return isUnedited(value, this.#tables[table]?.[cell]?.default);
+  }
+
   /** Returns a check that the store still shows what is stored. @param {string} home @param {Map<string, any>} values */
   show(home, values) {
     const [store, [table, id]] = [this.#store, idsOf(home)];

@@ -222,3 +222,7 @@ class StateSyncedEvent(Event, tag="state.synced"):
         ),
     ]
     full: Annotated[bool, Meta(description="true: this node lacks writes because of its `max_bytes`.")]
+    partial: Annotated[
+        bool | UnsetType,
+        Meta(description="true if this device's first catch-up goes on, as no neighbour has had it all."),
+    ] = UNSET

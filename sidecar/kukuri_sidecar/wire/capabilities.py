@@ -41,11 +41,12 @@ class Capability(IntFlag):
     # The peer shows its settings, answers repeated Gets, and keeps the entries of ended devices.
     SYNC_2 = 128
     PRIVATE_MESSAGES = 256  # The peer opens a group's private messages.
+    PARTIAL_STATE = 512  # Beside ``STATE``: the peer has not ended its first catch-up in this group.
 
 
 OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES | Capability.DELIVERY | Capability.SYNC_2
 OURS |= Capability.PRIVATE_MESSAGES
-KNOWN = OURS | Capability.HISTORY | Capability.RECONCILE | Capability.STATE
+KNOWN = OURS | Capability.HISTORY | Capability.RECONCILE | Capability.STATE | Capability.PARTIAL_STATE
 
 
 def encode_capabilities(capabilities: Capability) -> bytes:

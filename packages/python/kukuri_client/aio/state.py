@@ -55,24 +55,35 @@ class AsyncState(Generic[V]):
         await self._node._run(self._map.delete(key))
 
     @overload
-    async def get(self, key: str) -> V | None: ...
+    async def get(self, key: str, *, partial: bool = False) -> V | None: ...
 
     @overload
-    async def get(self, key: str, default: T) -> V | T: ...
+    async def get(self, key: str, default: T, *, partial: bool = False) -> V | T: ...
 
-    async def get(self, key: str, default: object = None) -> object:
-        """Return a key's value, or ``default``."""
-        return entry.value if (entry := await self.entry(key)) else default
+    async def get(self, key: str, default: object = None, *, partial: bool = False) -> object:
+        """Return a key's value, or ``default``.
 
-    async def entry(self, key: str) -> Entry[V] | None:
+        Until a device's first catch-up has ended, a read waits up to 20 s for what has not arrived. Then, or
+        if nobody is connected, it fails with ``not_caught_up`` in a group or an account. With ``partial`` it
+        answers at once.
+        """
+        return entry.value if (entry := await self.entry(key, partial=partial)) else default
+
+    async def entry(self, key: str, *, partial: bool = False) -> Entry[V] | None:
         """Return a key's value with its author and time."""
-        return await self._node._run(self._map.entry(key))
+        return await self._node._run(self._map.entry(key, partial))
 
     async def list(
-        self, *, prefix: str = "", limit: int | None = None, after: str | None = None, reverse: bool = False
+        self,
+        *,
+        prefix: str = "",
+        limit: int | None = None,
+        after: str | None = None,
+        reverse: bool = False,
+        partial: bool = False,
     ) -> builtins.list[Entry[V]]:
-        """Return entries in key order, starting after the key ``after``."""
-        return await self._node._run(self._map.entries(prefix, limit, after, reverse))
+        """Return entries in key order, starting after the key ``after``. It waits as ``get`` does."""
+        return await self._node._run(self._map.entries(prefix, limit, after, reverse, partial))
 
     def watch(self, *, prefix: str = "") -> AsyncWatch[V]:
         """Iterate the entries in key order, now and after each change. A slow reader gets the latest."""

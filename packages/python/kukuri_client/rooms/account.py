@@ -228,7 +228,9 @@ class AccountState:
             self.shared.reload()
         self.id = told["store"] or ""  # From now on its events count, as one may overtake the name's answer.
         if told["store"]:
-            name = name_in((yield Call("state.get", {"topic_id": told["store"], "key": NAME_KEY})))
+            name = name_in(
+                (yield Call("state.get", {"topic_id": told["store"], "key": NAME_KEY, "partial": True}))
+            )
         before = self._info.name if self._info else None
         self._info = _info_of(told, name, self._node.id)
         for names in self._node.names() if name and name != before else ():

@@ -59,7 +59,7 @@ class LastingNames:
         person = person.strip().strip("\"'`").lower() if isinstance(person, str) else ""
         if not re.fullmatch("[0-9a-f]{64}", person):
             raise ValueError("name_of takes the id of a person, or outside a group that of a member")
-        name = name_in((yield from self._room.shared.read(_key_of(person))))
+        name = name_in((yield from self._room.shared.read(_key_of(person), partial=True)))
         return None if person in self._room.group.view.hidden else name
 
     def set_name(self, name: str | None) -> Steps[None]:
@@ -116,6 +116,8 @@ class LastingNames:
 
     def _is_current(self) -> Steps[bool]:
         """Until it has caught up, a device may not know of a name that another has chosen for this group."""
+        if (yield from self._room.shared.read(self._own_key(), partial=True)).get("partial"):
+            return False
         if sum(len(one.devices) for one in self._room.group.view.people) == 1:
             return True
         told = yield Call("topic.sync", {"topic_id": self._room.id, "timeout_ms": 0})
@@ -125,7 +127,7 @@ class LastingNames:
         return self._room.shared.mine + NAME_KEY
 
     def _own_name(self) -> Steps[str | None]:
-        return name_in((yield from self._room.shared.read(self._own_key())))
+        return name_in((yield from self._room.shared.read(self._own_key(), partial=True)))
 
     def _read(self, changed: Iterable[str]) -> Steps[None]:
         room, before = self._room, self.people
@@ -134,7 +136,8 @@ class LastingNames:
         with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):
             for key in [NAME_KEY, *(_key_of(one.person) for one in before)]:
                 if key not in self._fresh:
-                    self._names[key] = name_in((yield Call("state.get", {"topic_id": room.id, "key": key})))
+                    told = yield Call("state.get", {"topic_id": room.id, "key": key, "partial": True})
+                    self._names[key] = name_in(told)
                     self._fresh.add(key)
         if (name := self._names.get(NAME_KEY) or self._first_name) != room.name:
             room.name = name

@@ -97,18 +97,18 @@ class SharedMap:
         """Delete one key."""
         yield from self._call("state.delete", key=_checked(key))
 
-    def entry(self, key: str) -> Steps[Entry[Any] | None]:
+    def entry(self, key: str, partial: bool) -> Steps[Entry[Any] | None]:
         """Read one key."""
-        entries = self._entries([(yield from self.read(key))])
+        entries = self._entries([(yield from self.read(key, partial=partial))])
         return next((entry for entry in entries if not entry.deleted), None)
 
-    def read(self, key: str) -> Steps[Any]:
+    def read(self, key: str, *, partial: bool) -> Steps[Any]:
         """Call ``state.get``."""
         yield from self.writing.pass_by()
-        return (yield from self._call("state.get", key=_checked(key)))
+        return (yield from self._call("state.get", key=_checked(key), partial=partial))
 
     def entries(
-        self, prefix: str, limit: int | None, after: str | None, reverse: bool
+        self, prefix: str, limit: int | None, after: str | None, reverse: bool, partial: bool
     ) -> Steps[list[Entry[Any]]]:
         """Read keys in order, page by page."""
         if limit is not None and limit < 1:
@@ -116,7 +116,10 @@ class SharedMap:
         found: list[Entry[Any]] = []
         while True:
             count = PAGE_ENTRIES if limit is None else min(PAGE_ENTRIES, limit - len(found))
-            page = yield from self._page(prefix=_checked(prefix), after=after, reverse=reverse, limit=count)
+            page = yield from self._page(
+                prefix=_checked(prefix), after=after, reverse=reverse, limit=count, partial=partial
+            )
+            partial = True  # The first page has done the waiting.
             found += page["entries"]
             if (after := page["next"]) is None or len(found) == limit:
                 return found
@@ -124,7 +127,9 @@ class SharedMap:
     def watch(self, prefix: str) -> Watcher:
         """Begin a loop. It ends by itself when nobody holds it."""
         watcher = Watcher(
-            _checked(prefix), self._node.current_run, lambda after: self._page(prefix=prefix, after=after)
+            _checked(prefix),
+            self._node.current_run,
+            lambda after: self._page(prefix=prefix, after=after, partial=True),
         )
         self._watchers.add(watcher)
         if self._has_ended:

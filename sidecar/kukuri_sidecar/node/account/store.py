@@ -36,7 +36,7 @@ class Store:
 
     def __init__(self, state: Replica, require_writer: Callable[[], None]) -> None:
         self.topic_id = TopicId(content_hash(b"kukuri-sidecar/account/store/1" + state.topic.topic_id))
-        self.store, self.read = state.store, state.read
+        self.store, self.read, self.first_catch_up = state.store, state.read, state.first_catch_up
         self._state, self._require_writer = state, require_writer
         self._sizes: dict[bytes, int] | None = None  # The first write counts them.
 
@@ -49,6 +49,10 @@ class Store:
         """Return entries of a range of keys, and whether more follow. Raises StorageError."""
         page, has_more = self._state.entries(PREFIX + low, PREFIX + high, limit, reverse=reverse)
         return [one._replace(key=one.key.removeprefix(PREFIX)) for one in page], has_more
+
+    def has_write_of(self, key: bytes) -> bool:
+        """Return whether a write or a deletion of the key has arrived."""
+        return self._state.has_write_of(PREFIX + key)
 
     def write(self, changes: Changes) -> HostCall:
         """Commit and push a write, after the calls that wait. Raises why it cannot even wait."""

@@ -47,6 +47,10 @@ class CatchUp:
             self._on_end(synced)
         self.release()
 
+    def report_again(self) -> None:
+        """Have the next end reported, even if it is like the last one."""
+        self._reported = None
+
     def release(self) -> None:
         """End the calls of ``changed``."""
         self._ended.ring()

@@ -5,6 +5,7 @@
 - ``store.py`` reads the writes and the entries, and ``merge.py`` decides what a new write replaces.
 - ``layouts.py`` finds single values in large writes.
 - ``gone.py`` accounts for the devices that have gone from a group, and keeps what they replace.
+- ``first_catch_up.py`` holds back the reads of a copy that the others have yet to fill.
 - ``host_calls.py`` checks and signs the host's writes.
 
 No module that needs SQLite is imported before a topic has state.

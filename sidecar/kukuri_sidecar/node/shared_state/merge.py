@@ -34,6 +34,7 @@ INSERT INTO totals VALUES ('{}');
 PRAGMA user_version = 1;
 COMMIT;
 """
+PARTIAL_SCHEMA = SCHEMA.replace("'{}'", """'{"is_partial":true}'""")  # for a copy that others have to fill
 WRITE_OF = "SELECT position, checksum, write FROM entries WHERE arrival = ?"
 _HOLDERS = (
     "SELECT slot, size, key, arrival, position, live, length(write), substr(write, 1, 40) "
@@ -50,6 +51,7 @@ class Totals(Struct):
     sent: int = 0  # Other devices hold all writes of ours up to this arrival number.
     writers: tuple[bytes, ...] = ()  # The ids under which this device has written here, the latest last.
     holders: bytes = b""  # The members that have shown the latest of the sent writes.
+    is_partial: bool = False  # True until this device's first catch-up has ended.
 
 
 class Opened(NamedTuple):
@@ -156,7 +158,7 @@ class Merge:
                 self._tables.forget(number)
                 self.has_replaced = True
 
-    def close(self, sent: int = 0) -> None:
+    def close(self, sent: int = 0, *, is_partial: bool = False) -> None:
         """Write the rows and the summaries."""
         sql, rows = self._sql, self._rows.values()
         dead = [(row.arrival,) for row in rows if row.live <= 0]
@@ -172,7 +174,13 @@ class Merge:
         before, self.totals.gone = self.totals.gone, self._tables.close() if self._tables else None
         if self._changes:
             update_blocks(self._sql, self._changes)
-        if self._changes or before != self.totals.gone or sent > self.totals.sent:
+        was_partial, self.totals.is_partial = self.totals.is_partial, is_partial
+        if (
+            self._changes
+            or before != self.totals.gone
+            or sent > self.totals.sent
+            or was_partial != is_partial
+        ):
             self.totals.sent = max(sent, self.totals.sent)
             self._sql.execute("UPDATE totals SET json = ?", (msgspec.json.encode(self.totals),))
 

@@ -108,12 +108,13 @@ class SharedStates(Replication["Replica", "StateStore"]):
         await self._prepare(_import_modules)
         from kukuri_sidecar.node.replication.saver import Saver
         from kukuri_sidecar.node.shared_state.layouts import Layouts
-        from kukuri_sidecar.node.shared_state.merge import SCHEMA
+        from kukuri_sidecar.node.shared_state.merge import PARTIAL_SCHEMA, SCHEMA
         from kukuri_sidecar.node.shared_state.store import StateStore
         from kukuri_sidecar.node.storage.database import Database
 
         profile, access = self.disk.profile, topic.access
-        database = Database(self.disk.writer, file_name(topic.topic_id, access.name), SCHEMA)
+        schema = PARTIAL_SCHEMA if topic.is_newcomer or not access.has_persons else SCHEMA
+        database = Database(self.disk.writer, file_name(topic.topic_id, access.name), schema)
         self._layouts = self._layouts or Layouts()
         store = StateStore(database, access, self._context.wall_ms, self._layouts)
         kept = [file_name(topic.topic_id, "keeper")] if access.name == "private" else []

@@ -91,7 +91,7 @@ class StateExchange(HistoryExchange):
                 outbox.size_bytes += len(content)
                 if outbox.size_bytes > MAX_PUSH_BYTES:
                     del self.outboxes[peer]
-                    partner.offer_at = min(partner.offer_at, max(now, partner.offered_at + REPEAT_S))
+                    self.offer_to(peer, now)
 
     def beat(self) -> None:
         """Let the next pushes go at once, as their writes have already gathered for a commit."""
@@ -109,6 +109,21 @@ class StateExchange(HistoryExchange):
         for peer, partner in self.partners.items():
             if partner.has_history:
                 self.on_offer(peer, now)
+
+    def offer_to(self, peer: EndpointId, now: float) -> None:
+        """Schedule another offer to a neighbour."""
+        if partner := self.partners.get(peer):
+            partner.offer_at = min(partner.offer_at, max(now, partner.offered_at + REPEAT_S))
+
+    def fetched_from(self) -> dict[EndpointId, float]:
+        """Return the neighbours whose writes we have all fetched, each with the time when that began."""
+        partners = self.partners.items()
+        return {peer: one.started_at for peer, one in partners if one.result and one.result.complete}
+
+    def is_supplied(self, now: float) -> bool:
+        """Return whether we are catching up with a neighbour that keeps the state, or may yet say so."""
+        keeps = (one.has_history or self.lines.is_expected(peer) for peer, one in self.partners.items())
+        return any(keeps) and self.synced(now) is None
 
     def on_unsaved(self, now: float) -> None:
         """Fetch again ever later, as the disk has refused writes. An offer is still followed at once."""

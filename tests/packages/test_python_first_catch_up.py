@@ -1,0 +1,70 @@
+"""Reads before the state has arrived, in both Python clients. Ada's upload is capped."""
+
+from random import Random
+
+import anyio
+import pytest
+from kukuri_client import Kukuri, RpcError, TestNetwork, aio
+
+from packages.test_python_rooms import ENV
+from peers.sidecar import DEADLINE_S, command
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.fixture(scope="module")
+def options():
+    with TestNetwork(command(), env=ENV) as network:
+        yield {"network": network, "command": command(), "env": ENV}
+
+
+def cap(node, bytes_per_s):
+    node.call("config.set", patch={"bandwidth": {"up_bytes_per_s": bytes_per_s}})
+
+
+@pytest.fixture
+def inviter(options):
+    """Yield Ada's node and an invitation to a group whose budget arrives last."""
+    with Kukuri.open("first-test", **options) as node:
+        room = node.create("club", names=True)
+        room.state.set("budget", 500)
+        for number in range(20):
+            room.state.set(f"photo/{number}", Random(number).randbytes(40_000))
+        cap(node, 16_384)
+        yield node, room.invite()
+
+
+def test_a_newcomer_that_is_alone_gets_no_default(options, inviter):
+    with Kukuri.open("first-test", **options) as node:
+        room = node.join(inviter[1], names=True)
+        room.admitted()
+        node.set_offline(True)
+        for read in (
+            lambda: room.state.get("budget", 0),
+            lambda: room.state.entry("budget"),
+            room.state.list,
+        ):
+            with pytest.raises(RpcError, match="partial: true") as refused:
+                read()
+            assert refused.value.kind == "not_caught_up"
+        assert room.state.get("budget", 0, partial=True) == 0
+        assert room.state.list(prefix="budget", partial=True) == []
+        assert room.state.watch(prefix="budget").get(DEADLINE_S) == []
+        assert room.name_of(room.person) is None
+
+
+async def test_a_waiting_read_can_be_cancelled_and_holds_up_no_write(options, inviter):
+    ada, invitation = inviter
+    async with aio.Kukuri.open("first-test", **options) as node:
+        room = await node.join(invitation)
+        await room.admitted()
+        async with anyio.create_task_group() as reads:
+            for _ in range(300):  # more than the sidecar executes at once
+                reads.start_soon(room.state.get, "budget")
+            await anyio.sleep(0.1)
+            await room.state.set("own", 1)
+            assert await room.state.get("own") == 1
+            assert await room.state.entry("budget", partial=True) is None
+            reads.cancel_scope.cancel()
+        cap(ada, 0)
+        assert await room.state.get("budget", 0) == 500

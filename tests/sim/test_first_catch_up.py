@@ -1,0 +1,278 @@
+"""A device does not call a key missing before the state has arrived, and does not refuse for ever."""
+
+from asyncio import create_task, gather, sleep
+from base64 import b64encode
+from random import Random
+
+import pytest
+
+from kits import account_kit
+from kukuri_sidecar.errors import NotCaughtUp, UnknownTopic
+from kukuri_sidecar.node.backup.restoring import restore
+from kukuri_sidecar.node.backup.writing import back_up
+from kukuri_sidecar.node.shared_state.first_catch_up import WAIT_S
+from sim.family import founder, start
+from sim.town.internet import Line
+from sim.town.town import in_town
+
+BUDGET = b64encode(b"500").decode()
+SLOW = Line(down_kbit=4_000, round_trip_s=0.04)
+CRAWLING = Line(down_kbit=200, round_trip_s=0.04)
+
+
+async def fill(device, count=20):
+    """The budget is the oldest write, and so arrives last. Each further key takes 50 KB."""
+    await device.call("state.set", key="budget", value_b64=BUDGET)
+    for number in range(count):
+        await sleep(0.01)
+        value = b64encode(Random(number).randbytes(50_000)).decode()
+        await device.call("state.set", key=f"photo/{number:02}", value_b64=value)
+
+
+async def filled(town):
+    await fill(ada := await founder(town))
+    return ada
+
+
+async def invitation_of(inviter):
+    return (await inviter.call("topic.invite"))["invitation"]
+
+
+async def admitted(town, invitation, line=SLOW, **options):
+    device = await start(town, line=line)
+    device.topic_id = await device.laptop.join(invitation=invitation, **options)
+    assert (await device.call("group.wait"))["standing"] == "active"
+    return device
+
+
+async def newcomer(town, inviter, line=SLOW, **options):
+    return await admitted(town, await invitation_of(inviter), line, **options)
+
+
+async def get(device, key="budget", **options):
+    return (await device.call("state.get", key=key, **options))["value_b64"]
+
+
+async def refusal_s(town, device):
+    """Return how long both reads take to fail."""
+    began = town.now
+    reads = get(device), device.call("state.list")
+    for error in await gather(*reads, return_exceptions=True):
+        assert isinstance(error, NotCaughtUp)
+        assert "`partial: true`" in error.message
+    return town.now - began
+
+
+async def answers_at_once(town, device):
+    began = town.now
+    assert await get(device, "missing") is None
+    assert "partial" not in await device.call("state.list", limit=1)
+    assert town.now - began < 0.1
+
+
+async def stranded(town, count=1):
+    """Return Ada, who has gone offline, and newcomers who have got only a part of her state."""
+    ada = await filled(town)
+    others = [await newcomer(town, ada, CRAWLING) for _ in range(count)]
+    await sleep(5)
+    await ada.laptop.quit()
+    await sleep(40)
+    return ada, *others
+
+
+@in_town
+async def test_a_newcomer_on_a_slow_line_reads_the_groups_value(town):
+    ben = await newcomer(town, await filled(town))
+    early = await ben.call("state.get", key="budget", partial=True)
+    assert (early["value_b64"], early["partial"]) == (None, True)
+    value, page = await gather(get(ben), ben.call("state.list", limit=1))
+    assert value == page["entries"][0]["value_b64"] == BUDGET
+    await answers_at_once(town, ben)
+
+
+@in_town
+async def test_a_read_answers_when_its_key_arrives_and_holds_up_no_write(town):
+    ben = await newcomer(town, await filled(town), CRAWLING)
+    waiting, began = create_task(refusal_s(town, ben)), town.now
+    await sleep(0)
+    await ben.call("state.set", key="own", value_b64=BUDGET)
+    await ben.call("state.delete", key="gone")
+    assert (await get(ben, "own"), await get(ben, "gone")) == (BUDGET, None)
+    assert town.now - began < 0.1
+    assert await get(ben, "photo/19")
+    assert town.now - began < WAIT_S / 2
+    assert await waiting == pytest.approx(WAIT_S, abs=0.1)
+    await sleep(60)
+    assert await get(ben) == BUDGET
+
+
+@in_town
+async def test_a_leave_ends_a_waiting_read(town):
+    ben = await newcomer(town, await filled(town), CRAWLING)
+    waiting = create_task(get(ben))
+    await sleep(1)
+    await ben.call("topic.leave")
+    with pytest.raises((UnknownTopic, NotCaughtUp)):
+        await waiting
+
+
+@pytest.mark.parametrize("end", ["quit", "kill"])
+@in_town
+async def test_both_standings_outlast_a_restart(town, end):
+    ada, ben = await stranded(town)
+    await getattr(ben.laptop, end)()
+    await ben.laptop.start()
+    assert await refusal_s(town, ben) < 0.1
+    assert (await ben.call("state.list", partial=True))["partial"]
+
+    ben.laptop.router.set_line(SLOW)
+    await ada.laptop.start()
+    await sleep(30)
+    await ben.call("state.list")
+    await gather(getattr(ben.laptop, end)(), ada.laptop.kill())
+    await ben.laptop.start()
+    await answers_at_once(town, ben)
+
+
+@in_town
+async def test_a_kill_at_the_admission_leaves_the_device_waiting(town):
+    ada = await filled(town)
+    ben = await newcomer(town, ada, CRAWLING)
+    await gather(ben.laptop.kill(), ada.laptop.kill())
+    await ben.laptop.start()
+    assert await refusal_s(town, ben) < 0.1
+
+
+@in_town
+async def test_a_restored_backup_keeps_its_standing(town, tmp_path):
+    ada, ben = await stranded(town)
+    await ben.laptop.quit()
+    for device in (ada, ben):
+        path, profile = tmp_path / device.laptop.id, device.laptop._profile
+        back_up(profile, path, None, lambda *_: None, files=False, overwrite=False)
+        device.laptop.wipe()
+        restore(path, device.laptop._profile, None, lambda *_: None, new_device=False)
+    await ada.laptop.start()
+    await answers_at_once(town, ada)
+    await ada.laptop.quit()
+    await ben.laptop.start()
+    assert await refusal_s(town, ben) < 0.1
+
+
+@in_town
+async def test_another_newcomer_ends_nothing_until_it_has_caught_up_itself(town):
+    ada, ben, cleo = await stranded(town, 2)
+    for device in (ben, cleo):
+        device.laptop.router.set_line(SLOW)
+    await sleep(30)
+    assert (await cleo.call("topic.sync"))["complete"]
+    assert await refusal_s(town, cleo) == pytest.approx(WAIT_S, abs=0.1)
+
+    await cleo.laptop.call("peer.set", endpoint_id=ada.laptop.id, blocked=True)
+    await ada.laptop.start()
+    await sleep(30)
+    assert await get(cleo) == BUDGET
+    await answers_at_once(town, cleo)
+
+
+@in_town
+async def test_newcomers_whom_everybody_else_has_left_stop_waiting(town):
+    ada = await filled(town)
+    ben, cleo = [await newcomer(town, ada, CRAWLING) for _ in range(2)]
+    await sleep(3)
+    membership = ada.laptop.sidecar.node.groups.open[bytes.fromhex(ada.topic_id)]
+    with ada.laptop._running():
+        membership.farewell()  # A real leave would first hand the state over.
+    await sleep(3)
+    await ada.laptop.kill()
+    await sleep(60)
+    for device in (ben, cleo):
+        assert await get(device) is None
+        await answers_at_once(town, device)
+
+
+@in_town
+async def test_a_keeper_counts_as_a_supplier_once_it_has_caught_up(town):
+    ada = await filled(town)
+    keeper = await start(town, line=CRAWLING)
+    await keeper.laptop.call(
+        "topic.join", invitation=(await ada.call("topic.invite", role="keeper"))["invitation"]
+    )
+    await sleep(3)
+    first, second = await invitation_of(ada), await invitation_of(ada)
+    await sleep(10)
+    await ada.laptop.quit()
+    keeper.laptop.router.set_line(SLOW)
+    ben = await admitted(town, first)
+    assert await refusal_s(town, ben) == pytest.approx(WAIT_S, abs=0.1)
+
+    await ben.laptop.quit()
+    await ada.laptop.start()
+    await sleep(30)
+    await ada.laptop.quit()
+    cleo = await admitted(town, second)
+    assert await get(cleo) == BUDGET
+    await cleo.call("state.list")
+
+
+@in_town
+async def test_a_full_state_ends_the_wait(town):
+    ben = await newcomer(town, await filled(town), state={"max_bytes": 200_000})
+    assert (await ben.call("state.list"))["full"]
+    await answers_at_once(town, ben)
+
+
+@in_town
+async def test_an_empty_group_and_its_creator_answer(town):
+    ada = await founder(town)
+    await answers_at_once(town, ada)
+    ben, began = await newcomer(town, ada), town.now
+    assert await get(ben) is None
+    assert town.now - began < 1
+    await gather(ben.laptop.kill(), ada.laptop.kill())
+    for device in (ada, ben):
+        await device.laptop.start()
+        await answers_at_once(town, device)
+        await device.laptop.kill()
+
+
+@in_town
+async def test_a_removed_device_reads_what_it_has(town):
+    ada = await filled(town)
+    ben = await newcomer(town, ada, CRAWLING)
+    await ada.call("group.remove", endpoint_id=ben.laptop.id)
+    await sleep(10)
+    assert await get(ben) is None
+    await answers_at_once(town, ben)
+
+
+@in_town
+async def test_a_linked_laptop_reads_the_desktops_settings(town):
+    desktop, laptop = await account_kit.start(town), await account_kit.start(town, line=SLOW)
+    await desktop.call("account.create")
+    assert await account_kit.settings(desktop) == {}
+    await account_kit.put(desktop, "muted", b"500")
+    for number in range(15):
+        await account_kit.put(desktop, f"theme/{number}", Random(number).randbytes(50_000))
+    await laptop.call("account.join", secret=(await desktop.call("account.link"))["link"])
+    while await account_kit.get(laptop, "standing") != "active":  # noqa: ASYNC110 - as early as a host can
+        await sleep(0.01)
+    muted = {"topic_id": await account_kit.get(laptop, "store"), "key": "muted"}
+    assert (await laptop.call("state.get", **muted, partial=True))["value_b64"] is None
+    assert (await laptop.call("state.get", **muted))["value_b64"] == BUDGET
+
+
+@pytest.mark.parametrize(("line", "found"), [(SLOW, BUDGET), (CRAWLING, None)], ids=["slow", "crawling"])
+@in_town
+async def test_a_room_by_name_waits_only_while_it_is_supplied(town, line, found):
+    room = {"topic": "square", "state": {}, "max_message_bytes": 1 << 18}
+    ada, ben = await start(town), await start(town, line=line)
+    ada.topic_id = ben.topic_id = await ada.laptop.join(**room)
+    await answers_at_once(town, ada)
+    await fill(ada)
+    await ben.laptop.join(**room, bootstrap=[(await ada.laptop.call("node.ticket"))["ticket"]])
+    while not ben.laptop.neighbors(ben.topic_id):  # noqa: ASYNC110 - as early as a host can
+        await sleep(0.01)
+    began = town.now
+    assert await get(ben) == found
+    assert town.now - began < WAIT_S + 0.1
