@@ -17,6 +17,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
@@ -144,7 +145,8 @@ async def _add_state_and_files(town: Town, folder: Path, size: Size) -> list[Roo
         await ada.call("topic.join", topic_id=room.topic_id, bootstrap=[*map(address_of, (phone, keeper))])
 
     async def cards() -> set[str | None]:
-        told = [await phone.call("state.get", topic_id=one, key=key) for one, key in last_keys.items()]
+        read = partial(phone.call, "state.get", partial=True)
+        told = [await read(topic_id=one, key=key) for one, key in last_keys.items()]
         return {one["value_b64"] for one in told}
 
     await until(cards, {card})

@@ -56,7 +56,7 @@ const actions = {
   retract: ({ topic_id, id }) => roomOf(topic_id).retract(id),
   synced: ({ topic_id }) => roomOf(topic_id).synced(),
   write: ({ topic_id, values, deleted }) => roomOf(topic_id).state.setMany([...deleted.map((key) => [key, undefined]), ...Object.entries(values)]),
-  state: async ({ topic_id }) => plain(await roomOf(topic_id).state.list()),
+  state: async ({ topic_id }) => plain(await roomOf(topic_id).state.list({ partial: true })),
   share: ({ topic_id, text }) => roomOf(topic_id).share(Buffer.from(text)),
   fetch: async ({ topic_id, file }) => Buffer.from((await roomOf(topic_id).fetch(file)).bytes).toString(),
   async leave({ topic_id }) {

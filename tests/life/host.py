@@ -81,7 +81,7 @@ class Actions:
         self._rooms[topic_id].state.set_many(values, delete=deleted)
 
     def state(self, topic_id: str) -> Json:
-        return {entry.key: entry.value for entry in self._rooms[topic_id].state.list()}
+        return {entry.key: entry.value for entry in self._rooms[topic_id].state.list(partial=True)}
 
     def share(self, topic_id: str, text: str) -> Json:
         return self._rooms[topic_id].share(text.encode())

@@ -53,6 +53,8 @@ def test_a_newcomer_that_is_alone_gets_no_default(options, inviter):
         assert room.name_of(room.person) is None
 
 
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_a_waiting_read_can_be_cancelled_and_holds_up_no_write(options, inviter):
     ada, invitation = inviter
     async with aio.Kukuri.open("first-test", **options) as node:

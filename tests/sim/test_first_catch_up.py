@@ -34,19 +34,12 @@ async def filled(town):
     return ada
 
 
-async def invitation_of(inviter):
-    return (await inviter.call("topic.invite"))["invitation"]
-
-
-async def admitted(town, invitation, line=SLOW, **options):
+async def newcomer(town, inviter, line=SLOW, **options):
+    invitation = (await inviter.call("topic.invite"))["invitation"]
     device = await start(town, line=line)
     device.topic_id = await device.laptop.join(invitation=invitation, **options)
     assert (await device.call("group.wait"))["standing"] == "active"
     return device
-
-
-async def newcomer(town, inviter, line=SLOW, **options):
-    return await admitted(town, await invitation_of(inviter), line, **options)
 
 
 async def get(device, key="budget", **options):
@@ -195,24 +188,26 @@ async def test_newcomers_whom_everybody_else_has_left_stop_waiting(town):
 async def test_a_keeper_counts_as_a_supplier_once_it_has_caught_up(town):
     ada = await filled(town)
     keeper = await start(town, line=CRAWLING)
-    await keeper.laptop.call(
-        "topic.join", invitation=(await ada.call("topic.invite", role="keeper"))["invitation"]
-    )
+    invitation = (await ada.call("topic.invite", role="keeper"))["invitation"]
+    await keeper.laptop.call("topic.join", invitation=invitation, remember=True)
     await sleep(3)
-    first, second = await invitation_of(ada), await invitation_of(ada)
-    await sleep(10)
+    ben = await newcomer(town, ada, CRAWLING)
+    await sleep(5)
     await ada.laptop.quit()
-    keeper.laptop.router.set_line(SLOW)
-    ben = await admitted(town, first)
+    for device in (keeper, ben):
+        device.laptop.router.set_line(SLOW)
+    await sleep(40)
+    assert (await ben.call("topic.sync"))["complete"]
     assert await refusal_s(town, ben) == pytest.approx(WAIT_S, abs=0.1)
 
     await ben.laptop.quit()
     await ada.laptop.start()
     await sleep(30)
     await ada.laptop.quit()
-    cleo = await admitted(town, second)
-    assert await get(cleo) == BUDGET
-    await cleo.call("state.list")
+    await ben.laptop.start()
+    await sleep(15)
+    assert await get(ben) == BUDGET
+    await answers_at_once(town, ben)
 
 
 @in_town

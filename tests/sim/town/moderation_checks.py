@@ -64,7 +64,8 @@ async def of_storage(life, device, messages):
             yield f"5: {device} lacks {one.data} of {life.name(one.person)}"
     if unknown := messages.keys() - life.sent.keys():
         yield f"6: {device} stores {len(unknown)} messages that no call has returned"
-    if keys := {one["key"] for one in (await device.call("state.list"))["entries"]} & life.refused_keys:
+    stored = await device.call("state.list", **{"partial": True} if device.laptop.program is OURS else {})
+    if keys := {one["key"] for one in stored["entries"]} & life.refused_keys:
         yield f"6: {device} stores the refused keys {keys}"
     blobs = (await device.laptop.call("blob.list"))["blobs"] if device.files else []
     if lost := device.files - {one["hash"] for one in blobs if one["state"] == "complete"}:

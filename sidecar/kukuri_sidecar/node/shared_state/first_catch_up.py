@@ -144,7 +144,7 @@ class FirstCatchUp:
         return access.has_persons and not self._may_have_more(now)
 
     def _may_have_more(self, now: float) -> bool:
-        """A keeper that has just let the only device in is not its neighbour yet, and so gets some time."""
+        """A keeper that is connected may be about to become our neighbour, and so gets some time."""
         return any(
             is_device or (self._is_connected(peer) and now < self._others_at + WAIT_S)
             for peer, is_device in self._others.items()
