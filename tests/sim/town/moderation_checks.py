@@ -7,6 +7,7 @@ from collections import Counter
 
 from sim.family import count, listed
 from sim.hiding import CURSORS, tally
+from sim.town.system import OURS
 
 
 def session(message):
