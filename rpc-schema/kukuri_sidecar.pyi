@@ -11,7 +11,7 @@ elif sys.version_info >= (3, 11):
 else:
     from typing import TypedDict
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "profile_too_new", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_caught_up", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "join_declined", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "profile_too_new", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "last_copy", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_caught_up", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "join_declined", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class EventHeader(TypedDict, total=False):
     """The fields common to all events. Type-specific fields follow in the same JSON object."""
@@ -109,6 +109,8 @@ class AccountJoinParams(TypedDict, total=False):
 
 class AccountLeaveParams(TypedDict, total=False):
     """Params of `account.leave`."""
+    discard: bool
+    """true: leave even if that loses something, instead of failing with `last_copy`."""
     dry_run: bool
     """true: change nothing, and return the `note` as far as it is known within 2 s."""
 
@@ -118,6 +120,8 @@ class AccountLeaveResult(TypedDict, total=False):
     """Names the groups whose person's key is not stored here, and the links that end."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
+    reasons: Required[list[Literal["last_admin", "last_reader", "unsent"]]]
+    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
 
 class AccountLinkParams(TypedDict, total=False):
     """Params of `account.link`."""
@@ -1172,8 +1176,19 @@ class GroupRemoveParams(TypedDict, total=False):
     """true: remove only this device. false: remove its person, with all their devices."""
     hide_messages: bool
     """true: also hide the person's messages and personal keys, and those that arrive later, until `group.unhide`. Only an admin can, also for somebody who has gone, but not with `device_only`."""
+    discard: bool
+    """true: leave even if that loses something, instead of failing with `last_copy`."""
     dry_run: bool
     """true: change nothing, and return the `note` as far as it is known within 2 s."""
+
+class GroupRemoveResult(TypedDict, total=False):
+    """Result of `group.remove`."""
+    note: Required[str | None]
+    """The messages of `notes` in one text; null: there are none."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
+    reasons: Required[list[Literal["last_admin", "last_reader", "unsent"]]]
+    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
 
 class GroupReplacedParams(TypedDict, total=False):
     """Params of `group.replaced`."""
@@ -3015,6 +3030,8 @@ class TopicLeaveParams(TypedDict, total=False):
     """Also remove the topic's files, as `blob.clear` does."""
     cursor_prefix: str | None
     """For an application with several windows: close the topic's cursors whose names begin with this prefix, and leave the topic only if no other cursor is open. null: leave in any case."""
+    discard: bool
+    """true: leave even if that loses something, instead of failing with `last_copy`."""
     dry_run: bool
     """true: change nothing, and return the `note` as far as it is known within 2 s."""
 
@@ -3022,6 +3039,8 @@ class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
     """`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run."""
+    reasons: Required[list[Literal["last_admin", "last_reader", "unsent"]]]
+    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
     note: str
     """A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key."""
     notes: list[ResultNote]
@@ -3638,7 +3657,7 @@ class Call(Protocol):
     @overload
     def __call__(
         self, method: Literal["group.remove"], /, *, timeout_s: float = ..., **params: Unpack[GroupRemoveParams]
-    ) -> GroupChangeResult:
+    ) -> GroupRemoveResult:
         """Remove a person, a device or a keeper. Pass this node's id to remove yourself."""
     @overload
     def __call__(
@@ -4130,7 +4149,7 @@ class AsyncCall(Protocol):
     @overload
     async def __call__(
         self, method: Literal["group.remove"], /, *, timeout_s: float = ..., **params: Unpack[GroupRemoveParams]
-    ) -> GroupChangeResult:
+    ) -> GroupRemoveResult:
         """Remove a person, a device or a keeper. Pass this node's id to remove yourself."""
     @overload
     async def __call__(

@@ -8,9 +8,11 @@ from msgspec import Meta, convert, field
 
 from kukuri_sidecar.common_types import (
     MAX_PEER_TEXT_CHARS,
+    Discard,
     DryRun,
     EndpointIdHex,
     EndpointIdText,
+    LossReasons,
     Params,
     PeerText,
     PersonHex,
@@ -22,6 +24,7 @@ from kukuri_sidecar.errors import (
     OUTSIDE_GROUP,
     InvalidPeer,
     InvitationExpired,
+    LastCopy,
     ModeMismatch,
     NotPermitted,
     Removed,
@@ -183,6 +186,7 @@ class AccountAddParams(Params):
 class AccountLeaveParams(Params):
     """Params of `account.leave`."""
 
+    discard: Discard = False
     dry_run: DryRun = False
 
 
@@ -194,6 +198,7 @@ class AccountLeaveResult(Result):
         Meta(description="Names the groups whose person's key is not stored here, and the links that end."),
     ]
     notes: Notes
+    reasons: LossReasons
 
 
 class AccountDevice(Result):
@@ -343,12 +348,12 @@ async def account_add(call: Call, params: AccountAddParams) -> AccountResult:
     return _shown(call)
 
 
-@rpc("account.leave", errors=(ModeMismatch, StorageError), waits=True)
+@rpc("account.leave", errors=(ModeMismatch, LastCopy, StorageError), waits=True)
 async def account_leave(call: Call, params: AccountLeaveParams) -> AccountLeaveResult:
     """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys."""
     accounts = call.server.node.accounts
     return AccountLeaveResult(
-        *noted(accounts.require().rehearse_leave() if params.dry_run else await accounts.leave())
+        *noted(accounts.require().rehearse_leave() if params.dry_run else await accounts.leave()), []
     )
 
 

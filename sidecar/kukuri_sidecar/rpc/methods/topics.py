@@ -14,7 +14,9 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import (
     MAX_TIMEOUT_MS,
+    Discard,
     DryRun,
+    LossReasons,
     MessageIdHex,
     Params,
     Result,
@@ -26,6 +28,7 @@ from kukuri_sidecar.errors import (
     DiskFull,
     DuplicateMessage,
     FileError,
+    LastCopy,
     MessageTooLarge,
     ModeMismatch,
     NoNeighbors,
@@ -72,6 +75,7 @@ class TopicLeaveParams(Params):
             "case."
         ),
     ] = None
+    discard: Discard = False
     dry_run: DryRun = False
 
 
@@ -85,6 +89,7 @@ class TopicLeaveResult(Result):
             "dry run."
         ),
     ]
+    reasons: LossReasons
     note: Annotated[
         str | UnsetType,
         Meta(
@@ -183,7 +188,7 @@ class TopicPublishResult(Result):
     ] = UNSET
 
 
-@rpc("topic.leave", errors=(UnknownTopic, StorageError, FileError, DiskFull))
+@rpc("topic.leave", errors=(UnknownTopic, LastCopy, StorageError, FileError, DiskFull))
 async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     """Leave a topic, or pause it with `forget: false`.
 
@@ -209,9 +214,11 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
         raise UnknownTopic("this topic is not joined")
     if params.dry_run:
         return await _rehearse_leave(call, topic_id, params)
+    if not params.discard and (reasons := (await _rehearse_leave(call, topic_id, params)).reasons):
+        raise LastCopy("leaving would lose what only this device has: pass `discard`", reasons=reasons)
     following = call.server.node.history.following
     if params.cursor_prefix is not None and following.release(topic_id, params.cursor_prefix):
-        return TopicLeaveResult(state=literal(call.server.node.topics.list([topic_id])[0].state))
+        return TopicLeaveResult(reasons=[], state=literal(call.server.node.topics.list([topic_id])[0].state))
     membership = call.server.node.groups.open.get(topic_id)
     departure = None
     if params.forget and membership:
@@ -235,12 +242,12 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
         with suppress(UnknownTopic):  # Only a group that was lost to damage has something to erase.
             await leave()
         note, notes = _leave_notes(departure, is_handed_over=not may_lose_writes)
-        return TopicLeaveResult(state="left", note=note, notes=notes)
+        return TopicLeaveResult(reasons=[], state="left", note=note, notes=notes)
     left = await leave()
     note, notes = _leave_notes(departure, is_handed_over=left.is_handed_over and not may_lose_writes)
     if params.remove_blobs:
         await call.server.node.blobs.transfers.remove_topic(topic_id)
-    return TopicLeaveResult(state=literal(left.state), note=note, notes=notes)
+    return TopicLeaveResult(reasons=[], state=literal(left.state), note=note, notes=notes)
 
 
 async def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParams) -> TopicLeaveResult:
@@ -254,8 +261,8 @@ async def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParam
             node.topics.to_leave(topic_id, forget=params.forget)
         unjoined, may_lose_writes = await _unjoined(call, topic_id)
         note, notes = _leave_notes(unjoined, is_handed_over=not may_lose_writes)
-        return TopicLeaveResult(state="left", note=note, notes=notes)
-    result = TopicLeaveResult(state=literal(node.topics.list([topic_id])[0].state))
+        return TopicLeaveResult(reasons=[], state="left", note=note, notes=notes)
+    result = TopicLeaveResult(reasons=[], state=literal(node.topics.list([topic_id])[0].state))
     if not erases:
         return result
     departure = None
@@ -264,7 +271,12 @@ async def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParam
 
         departure = Leave.rehearsed(membership)
     note, notes = _leave_notes(departure, is_handed_over=is_handed_over)
-    return replace(result, note=note, notes=notes)
+    return replace(result, reasons=_reasons(notes), note=note, notes=notes)
+
+
+def _reasons(notes: NotesIfAny) -> LossReasons:
+    names = {"writes_unconfirmed": "unsent", "last_admin": "last_admin"}
+    return [literal(names[one.code]) for one in notes or () if one.code in names]
 
 
 async def _unjoined(call: Call, topic_id: TopicId) -> tuple[Leave | None, bool]:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, get_args
+
+from kukuri_sidecar.common_types import LossReason
 
 Json = dict[str, Any]  # a JSON Schema object
 
@@ -41,6 +43,7 @@ DETAILS: dict[str, dict[str, Json]] = {
     "no_neighbors": {"state": _TEXT, "next_attempt_at_ms": _NUMBER_OR_NULL},
     "duplicate_message": {"message_id": _TEXT},
     "access_mismatch": {"access": _TEXT},
+    "last_copy": {"reasons": {"type": "array", "items": {"type": "string", "enum": [*get_args(LossReason)]}}},
     "member_absent": {"reason": _TEXT},
     "handler_failed": {"reason": _TEXT},
     "in_doubt": {"reason": _TEXT},
