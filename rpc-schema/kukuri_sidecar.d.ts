@@ -100,7 +100,7 @@ export interface AccountJoinParams {
 export interface AccountLeaveParams {
   /** true: leave even if that loses something, instead of failing with `last_copy`. Default: false. */
   discard?: boolean;
-  /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
+  /** true: change nothing, and return the result as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
 }
 
@@ -132,7 +132,7 @@ export interface AccountLinkResult {
 export interface AccountRemoveParams {
   /** An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`. */
   endpoint_id: string;
-  /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
+  /** true: change nothing, and return the result as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
 }
 
@@ -1271,7 +1271,7 @@ export interface GroupRemoveParams {
   hide_messages?: boolean;
   /** true: leave even if that loses something, instead of failing with `last_copy`. Default: false. */
   discard?: boolean;
-  /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
+  /** true: change nothing, and return the result as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
 }
 
@@ -1379,7 +1379,7 @@ export interface GroupSetRoleParams {
   endpoint_id: string;
   /** The new role of its person. */
   role: "admin" | "member";
-  /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
+  /** true: change nothing, and return the result as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
 }
 
@@ -3272,7 +3272,7 @@ export interface TopicLeaveParams {
   cursor_prefix?: string | null;
   /** true: leave even if that loses something, instead of failing with `last_copy`. Default: false. */
   discard?: boolean;
-  /** true: change nothing, and return the `note` as far as it is known within 2 s. Default: false. */
+  /** true: change nothing, and return the result as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
 }
 

@@ -112,7 +112,7 @@ class AccountLeaveParams(TypedDict, total=False):
     discard: bool
     """true: leave even if that loses something, instead of failing with `last_copy`."""
     dry_run: bool
-    """true: change nothing, and return the `note` as far as it is known within 2 s."""
+    """true: change nothing, and return the result as far as it is known within 2 s."""
 
 class AccountLeaveResult(TypedDict, total=False):
     """Result of `account.leave`."""
@@ -140,7 +140,7 @@ class AccountRemoveParams(TypedDict, total=False):
     endpoint_id: Required[str]
     """An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`."""
     dry_run: bool
-    """true: change nothing, and return the `note` as far as it is known within 2 s."""
+    """true: change nothing, and return the result as far as it is known within 2 s."""
 
 class AccountRemoveResult(TypedDict, total=False):
     """Result of `account.remove`."""
@@ -1179,7 +1179,7 @@ class GroupRemoveParams(TypedDict, total=False):
     discard: bool
     """true: leave even if that loses something, instead of failing with `last_copy`."""
     dry_run: bool
-    """true: change nothing, and return the `note` as far as it is known within 2 s."""
+    """true: change nothing, and return the result as far as it is known within 2 s."""
 
 class GroupRemoveResult(TypedDict, total=False):
     """Result of `group.remove`."""
@@ -1277,7 +1277,7 @@ class GroupSetRoleParams(TypedDict, total=False):
     role: Required[Literal["admin", "member"]]
     """The new role of its person."""
     dry_run: bool
-    """true: change nothing, and return the `note` as far as it is known within 2 s."""
+    """true: change nothing, and return the result as far as it is known within 2 s."""
 
 class GroupUnhideParams(TypedDict, total=False):
     """Params of `group.unhide`."""
@@ -3033,7 +3033,7 @@ class TopicLeaveParams(TypedDict, total=False):
     discard: bool
     """true: leave even if that loses something, instead of failing with `last_copy`."""
     dry_run: bool
-    """true: change nothing, and return the `note` as far as it is known within 2 s."""
+    """true: change nothing, and return the result as far as it is known within 2 s."""
 
 class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""

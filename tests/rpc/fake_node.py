@@ -58,11 +58,13 @@ class Topics:
         settings = TopicSettings(request.topic_id, request.name, request.mode or "auto", 4096)
         return Joined(settings, TopicState.JOINED, 4057, created, None, False)
 
-    async def leave(self, topic_id: TopicId, *, forget: bool = True, on_unjoined: object) -> SimpleNamespace:
+    async def leave(self, topic_id: TopicId, **options: object) -> Any:
+        from kukuri_sidecar.node.leaving.service import Outcome
+
         if self.joined.pop(topic_id, None) is None:
             raise errors.UnknownTopic("this topic is not joined")
         self.emit(TopicStateEvent(topic_id.hex(), "left", 0, None, None))
-        return SimpleNamespace(state=TopicState.LEFT, is_handed_over=True)
+        return TopicState.LEFT, Outcome()
 
     def find(self, topic_id: TopicId) -> Any:
         return SimpleNamespace(is_open=True) if topic_id in self.joined else None

@@ -24,6 +24,7 @@ from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.host import Host
 from kukuri_sidecar.node.insight.insight import Insight
+from kukuri_sidecar.node.leaving.service import Leaving
 from kukuri_sidecar.node.live_config import LiveConfig
 from kukuri_sidecar.node.peers.bootstrap import BootstrapDialer
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -155,6 +156,7 @@ class Node:
         )
         self.enrolment = add(Enrolment(self.groups))
         self.accounts = add(Accounts(self.room_files, self.enrolment, events, state.topics, self.own_ticket))
+        self.leaving = Leaving(self.groups, self.accounts, self.blobs, self.autosave)
 
     def own_ticket(self) -> str:
         """Return this node's ticket, even before it knows an address."""

@@ -21,6 +21,11 @@ from kukuri_sidecar.terminal.screen import warn
 from kukuri_sidecar.wire.pasted import clean_id
 from kukuri_sidecar.wire.topic_names import tidy_name
 
+LOSSES = {
+    "unsent": "nobody else has all that you wrote (wait until a member is online)",
+    "last_reader": "no other device could read the group (/invite somebody or /link a device first)",
+    "last_admin": "the group would lose its last admin or its owner's key (the owner can /export that first)",
+}
 LEAST_ID_CHARS = 6  # Ours: a shorter word of hex digits, such as "ada", is more likely a name.
 WAIT_MS = 500  # On Windows, Ctrl-C is noticed only between calls.
 HELP = (
@@ -71,7 +76,7 @@ class ChatGroup:
         self._own_id = self._own_person = self.topic_id = ""
         self._is_removed = False
         self._is_in_doubt = False
-        self._asked: str | None = None  # The id whose removal was warned of.
+        self._asked: str | None = None  # Our own id, if its removal has just been refused.
         self.moderation = ChatModeration(self._call, say, self.label, self._person_named)
 
     def open(self, host: Host, own_id: str, params: Json) -> None:
@@ -293,14 +298,19 @@ class ChatGroup:
             none = "no device has this id" if device_only else "nobody else is known by this name or id"
             raise UnusableInput(f"{'several fit' if found else none}; give an id from /people")
         whom = found.pop()
-        if members["is_last_admin"] and whom in (self._own_id, members["person"]) and self._asked != whom:
-            warning = "you are the last admin: once you have left, nobody can invite"
-            if sys.stdin and sys.stdin.isatty():  # A script cannot answer.
-                self._asked = whom
-                raise UnusableInput(f"{warning}; type this again to leave anyway")
-            self._say(warning, "")
-        if note := self._call("group.remove", endpoint_id=whom, device_only=device_only)["note"]:
-            self._say(note, "")
+        asked, self._asked = self._asked, None
+        try:
+            done = self._call(
+                "group.remove", endpoint_id=whom, device_only=device_only, discard=asked == whom
+            )
+        except RpcError as error:
+            if error.kind != "last_copy":
+                raise
+            self._asked = whom
+            losses = "; ".join(LOSSES[one] for one in error.details["reasons"])
+            raise UnusableInput(f"you have not left: {losses}; type this again to leave anyway") from None
+        if done["note"]:
+            self._say(done["note"], "")
 
 
 def _folded(name: str) -> str:

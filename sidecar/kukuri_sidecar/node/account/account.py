@@ -22,6 +22,7 @@ from kukuri_sidecar.node.account.entering import read_secret, refusal
 from kukuri_sidecar.node.account.fetching import Fetch, Outcome
 from kukuri_sidecar.node.account.giving import Giving
 from kukuri_sidecar.node.account.keeping import Keeping
+from kukuri_sidecar.node.account.keys import Keys
 from kukuri_sidecar.node.account.rehearsal import RehearsalDriver
 from kukuri_sidecar.node.account.store import Store
 from kukuri_sidecar.node.blobs.progress import RequestId
@@ -129,7 +130,7 @@ class Account:
         self._rules = core.Account(driver, driver.home.group, driver.ledger)
         self.store = Store(driver.state, self._rules.require_writer)
         self._working, self._woken = anyio.Lock(), Bell()
-        self.completeness = Completeness(driver, files)
+        self.completeness, self.keys = Completeness(driver, files), Keys(driver)
         self._giving, self._fetching = Giving(driver, self._checked, files, tasks), anyio.Lock()
         self._enrolment, self._is_enrolling, self._is_offered = enrolment, False, False
         self._keeping, self._is_closed = Keeping(driver, self.wake), False

@@ -232,10 +232,13 @@ class GroupPart(Part):
     async def finish_writing(self) -> None:
         """Hand over the private conversations that links have promised, and find somebody to tell."""
         if self._membership:
-            if follower := self._service.follower:
-                await follower.leaving(self.topic.topic_id)
             await self._membership.finish_handovers()
             await self._membership.finish_connecting()
+
+    async def departing(self) -> None:
+        """Tell the account, or it would bring the group back."""
+        if self._membership and (follower := self._service.follower):
+            await follower.leaving(self.topic.topic_id)
 
     def farewell(self) -> None:
         """Tell the members that this device leaves."""

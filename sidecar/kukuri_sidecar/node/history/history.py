@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Self
 
 import anyio
 
-from kukuri_sidecar.errors import ModeMismatch, StorageError, UnknownTopic
+from kukuri_sidecar.errors import ModeMismatch, StorageError
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.history.files import (
     DUE,
@@ -172,8 +172,6 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         """Take a message back, and erase its text. Raises UnknownMessage or StorageError."""
         from kukuri_sidecar.node.history.timeline.retraction import retract
 
-        if history.topic.is_leaving:
-            raise UnknownTopic("this topic is being left")
         await retract(history, name, of_other)
         await history.settle()
         await history.flush()

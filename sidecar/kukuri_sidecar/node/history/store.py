@@ -9,9 +9,11 @@ from operator import itemgetter
 
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.history.acked import Acked
+from kukuri_sidecar.node.history.files import HOLDERS, SENT
 from kukuri_sidecar.node.history.ledger import (
     AGAIN,
     ALONE,
+    ELSEWHERE,
     HEARD,
     KINDS_OF,
     LATE,
@@ -33,7 +35,7 @@ from kukuri_sidecar.node.replication.sql_store import BYTES_PER_WORK, READ_BYTES
 from kukuri_sidecar.node.storage.database import ERRORS, Database, Values, in_bulk
 from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.proto.history.limits import MAX_MESSAGES, HistoryLimits
-from kukuri_sidecar.proto.history.store import Row
+from kukuri_sidecar.proto.history.store import OUR_RETRACTION, Row
 from kukuri_sidecar.wire.history import MAX_RANGES, TIME_BYTES, SeqRange, numbering_of
 from kukuri_sidecar.wire.reconcile import Kind
 
@@ -256,6 +258,23 @@ class HistoryStore(SqlStore):
         return self._query(read, (after + 1, until, limit)) or [
             (row.arrival, row.flags, row.position) for row in unsaved
         ]
+
+    def written_by(
+        self, ids: tuple[bytes, ...], after: int, limit: int
+    ) -> tuple[list[tuple[int, bytes]], int]:
+        """Return arrival and position of our next entries that are still served, and how far we looked."""
+        stubs, start = self.stubs(after, self.last, limit), self.start()
+        own = [
+            (at, one)
+            for at, flags, one in stubs
+            if one.startswith(ids, TIME_BYTES) or flags & (OUR_RETRACTION | OURS | ALONE)
+            if one >= start and not flags & ELSEWHERE
+        ]
+        return own, stubs[-1][0] if stubs else self.last
+
+    def saved_sent(self) -> tuple[int, bytes]:
+        """Return the arrival number up to which our entries are elsewhere, and their encoded holders."""
+        return int.from_bytes(self.notes.get(SENT) or b""), self.notes.get(HOLDERS) or b""
 
     def search(self, kind: int, message_id: bytes, before: int, limit: int) -> tuple[list[int], int]:
         """Look among the ``limit`` latest entries that arrived ``before``; also return where to go on, or 0.

@@ -85,6 +85,7 @@ class CopyPart(Part):
         """Follow who has gone from a group."""
         if self._copy:
             self._copy.access_changed()
+            self._copy.unsent.access_changed()
 
     async def pausing(self) -> None:
         """Send what has been held back. The service of states also waits for a history without a state."""
@@ -102,8 +103,10 @@ class CopyPart(Part):
         await copy.settle()
         if await hand_over(self.topic, copy.exchange, copy.wake):
             return copy.is_whole
-        if not self._can_compare(copy) or await copy.unsent.exists():
+        if await copy.unsent.exists():
             return False
+        if not self._can_compare(copy):
+            return True
         # The neighbours may be full, which loses nothing that an absent member holds.
         held = copy.unsent.with_members()
         return bool(held) and await hand_over(self.topic, copy.exchange, copy.wake, held) and copy.is_whole
@@ -118,11 +121,10 @@ class CopyPart(Part):
             return True
         with anyio.move_on_after(PREVIEW_S):
             while copy.is_whole:
-                if not self._can_compare(copy):
-                    # A leave wants a fresh proof, so it then also warns of what was sent earlier.
-                    return not (copy.is_writing or copy.exchange.may_have_written()) and copy.is_whole
                 if not await copy.unsent.exists():
                     return True
+                if not self._can_compare(copy):
+                    return False
                 copy.unsent.hurry()
                 await anyio.sleep(POLL_S)
         return False

@@ -10,6 +10,7 @@ import anyio
 
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.replication.holders import Holders
+from kukuri_sidecar.node.replication.leavers import Leavers, says_leaving
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.askers import Asker
 from kukuri_sidecar.proto.history.exchange import REFRESH_S, REPEAT_S, HistoryExchange, HistoryMessage
@@ -60,7 +61,7 @@ class Unsent:
     """Compares in the background, as the neighbours may be gone by the time that the host asks."""
 
     def __init__(
-        self, copy: Copy, sent: int, holders: bytes, ask: Callable[[EndpointId, Survey], None]
+        self, copy: Copy, sent: int, holders: bytes, ask: Callable[[EndpointId, Survey | Outline], None]
     ) -> None:
         """Every entry of ours with an arrival number up to ``sent`` is known to be elsewhere.
 
@@ -68,6 +69,7 @@ class Unsent:
         """
         self._copy, self._context, self.ask = copy, copy.topic.context, ask
         self.watcher: Watcher | None = None
+        self.leavers = Leavers(copy.topic, copy.exchange, ask)
         self.news = Bell()  # It rings when ``exists`` may have changed, or a new ``hurry`` would help.
         self._sent, self._read_rows = sent, 0
         self._holders = Holders.decode(holders, sent)
@@ -81,6 +83,7 @@ class Unsent:
         copy = self._copy
         if copy.topic.access.name == "keeper":
             return False
+        self.access_changed()
         while copy.is_whole and not copy.is_writing:
             if self._sent >= copy.exchange.store.last:
                 return False
@@ -92,15 +95,24 @@ class Unsent:
                 await anyio.lowlevel.checkpoint()
         return True
 
+    def access_changed(self) -> None:
+        """Compare again what a member has shown that has gone from the group since."""
+        if any(map(self._copy.topic.access.has_gone, self._holders.ids)):
+            self._doubt_holders()
+
+    def keeper_removed(self) -> None:
+        """Compare again unless members have shown everything, as we do not note which keeper has."""
+        if self._holders.after:
+            self.forget()
+            self.look_anew()
+
     def has_passed(self, arrival: int) -> bool:
         """Return whether our entry with this arrival number is known to be elsewhere."""
         return arrival <= self._sent
 
     def with_members(self) -> range:
-        """Return the arrival numbers in which members hold all our entries. One who has gone holds none."""
-        holders, lets_in = self._holders, self._copy.topic.access.lets_in
-        is_held = holders.ids and all(map(lets_in, holders.ids))
-        return range(holders.after + 1, self._sent + 1) if is_held else range(0)
+        """Return the arrival numbers in which members hold all our entries."""
+        return range(self._holders.after + 1, self._sent + 1) if self._holders.ids else range(0)
 
     async def can_be_sent(self) -> bool:
         """Return whether something is unsent, and a neighbour is there that could show it."""
@@ -146,7 +158,9 @@ class Unsent:
 
     def take(self, peer: EndpointId, message: HistoryMessage) -> bool:
         """Return whether a frame is the answer to a question of ours."""
-        if self.watcher and self.watcher.take(peer, message):
+        if says_leaving(message) and peer in self._holders.ids:
+            self._doubt_holders()
+        if self.leavers.take(peer, message) or (self.watcher and self.watcher.take(peer, message)):
             return True
         handover, now = self._handovers.get(peer), anyio.current_time()
         if handover and isinstance(message, Outline) and handover.on_outline(message, now):
@@ -168,6 +182,12 @@ class Unsent:
         """End the comparison, and wake whoever waits for it."""
         self._steps, self._handovers = None, {}
         self.news.ring()
+
+    def _doubt_holders(self) -> None:
+        self._sent, self._steps, self._handovers = self._holders.after, None, {}
+        self._holders = Holders(self._sent)
+        self._copy.save_sent(self._sent, self._holders.encode(self._sent))
+        self.look_anew()
 
     def _is_eager(self, peer: EndpointId, now: float) -> bool:
         stirred_until = self._stirred_at.get(peer, -inf) + STIRRED_S

@@ -53,6 +53,7 @@ class TopicSettings(Struct, frozen=True):
     sealed_keys: tuple[bytes, ...] = ()  # Of a group: the id of a home, and a key that its secret opens.
     no_keeper: bool = False  # The group was created with `keeper: false`, here or by whoever invited us.
     names_defaults: bool = False  # A private history has the default limits because somebody has named them.
+    owner_key_exported: bool = False  # This device has given the host the key of the group's owner.
 
     @property
     def frees_files(self) -> bool:

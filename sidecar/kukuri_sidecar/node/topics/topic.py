@@ -127,7 +127,7 @@ class Part:
         """Handle a change of whom ``topic.access`` lets in, which may be this node."""
 
     def leaving(self) -> None:
-        """Handle the start of a leave, which may wait and may still be cancelled."""
+        """Handle a pause that begins, or a leave that will not be refused. Both may still be cancelled."""
 
     async def pausing(self) -> None:
         """Send what has been held back, briefly, as the topic is about to be paused."""
@@ -142,6 +142,9 @@ class Part:
     async def would_hand_over(self) -> bool:
         """Foresee the result of ``hand_over``, briefly. The topic may be written to or left meanwhile."""
         return True
+
+    async def departing(self) -> None:
+        """Save that this device goes, as the leave will not be refused."""
 
     def farewell(self) -> None:
         """Say what others must hear, as the topic is about to be left for good."""
@@ -186,7 +189,7 @@ class Topic:
         self.is_passive = False  # As in ``JoinRequest``.
         self.joined_at = 0.0  # The time of the latest join.
         self.opened_at = 0.0  # The time of the join that began or resumed the topic.
-        self.is_leaving = False  # True while we hand over what we have written, and so write no more.
+        self.is_leaving = False  # True from a leave's handover to its end or refusal; we write no more.
         self.is_left = False  # True once the topic is being left for good, which a pause is not.
         self.is_forgotten = False  # True if the latest join has said ``remember: false``.
         self.is_rejoined = False  # True if the latest join has found it open and saved, and named no peer.
@@ -281,11 +284,7 @@ class Topic:
 
     async def hand_over(self) -> bool:
         """Wait for neighbours to hold what we have written, and return whether they do."""
-        self.is_leaving = True
-        try:
-            return await self._all(lambda part: part.hand_over())
-        finally:
-            self.is_leaving = False
+        return await self._all(lambda part: part.hand_over())
 
     def close(self) -> None:
         """Stop the parts."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 from weakref import WeakValueDictionary
 
@@ -97,7 +98,10 @@ class Left(Struct, frozen=True):
     """The result of leaving or pausing."""
 
     state: TopicState
-    is_handed_over: bool  # False if what we have written may have been erased with its only copy.
+
+
+Approve = Callable[[bool], Awaitable[None]]
+"""Is told whether others hold all that we have written, and raises to refuse a leave."""
 
 
 class Topics(Service):
@@ -263,45 +267,40 @@ class Topics(Service):
             if topic.settings.rendezvous is None and config.rendezvous != before.rendezvous:
                 joining.search()
 
-    async def leave(
-        self,
-        topic_id: TopicId,
-        *,
-        forget: bool = True,
-        on_unjoined: Callable[[], Awaitable[None]] | None = None,
-    ) -> Left:
+    async def leave(self, topic_id: TopicId, *, forget: bool = True, approve: Approve | None = None) -> Left:
         """Leave a topic; ``forget`` deletes it, otherwise it is kept as paused.
 
-        ``forget`` also erases what an earlier run has left of a topic that is not joined now, after
-        ``on_unjoined`` has read it. Raises UnknownTopic, and StorageError if something stays on the disk.
+        ``forget`` also erases what an earlier run has left of a topic that is not joined now.
+        Raises UnknownTopic, what ``approve`` raises, and StorageError if something stays on the disk.
         """
-        if joined := self.find(topic_id):
+        if not forget and (joined := self.find(topic_id)):
             for part in joined.parts:
                 part.leaving()
         async with self._lock_of(topic_id):
             topic = self.to_leave(topic_id, forget=forget)
-            if on_unjoined and not self.find(topic_id):
-                await on_unjoined()
-            for part in () if forget else topic.parts:
-                await part.pausing()
-            is_handed_over = not forget or await self._hand_over(topic)
-            state, topic.is_left = TopicState.LEFT if forget else TopicState.PAUSED, forget
-            try:
-                if forget and topic.access.has_persons:  # After a kill, half a leave would show as a removal.
-                    topic.is_leaving = True
-                    await topic.save()
-            finally:  # It is too late to cancel, as the disk may already say that we have left.
-                await self._end(topic, state)
-            return Left(state, is_handed_over)
+            if not forget:
+                for part in topic.parts:
+                    await part.pausing()
+                await self._end(topic, TopicState.PAUSED)
+                return Left(TopicState.PAUSED)
+            async with self._departing(topic, approve):
+                topic.is_left = True
+                try:
+                    if topic.access.has_persons:  # After a kill, half a leave would show as a removal.
+                        await topic.save()
+                finally:  # It is too late to cancel, as the disk may already say that we have left.
+                    await self._end(topic, TopicState.LEFT)
+            return Left(TopicState.LEFT)
 
     def to_leave(self, topic_id: TopicId, *, forget: bool) -> Topic:
         """Return what ``leave`` would end. Raises UnknownTopic."""
         return self.find(topic_id) or (forget and self._traced(topic_id)) or self.require(topic_id)
 
-    async def hand_over(self, topic_id: TopicId) -> bool:
-        """Wait for neighbours to hold what we have written; return whether they do. Raises UnknownTopic."""
-        async with self._lock_of(topic_id):
-            return await self._hand_over(self.require(topic_id))
+    @asynccontextmanager
+    async def departing(self, topic_id: TopicId, approve: Approve) -> AsyncIterator[None]:
+        """Hand over as ``leave`` does, and take no writes until the block ends. Raises UnknownTopic."""
+        async with self._lock_of(topic_id), self._departing(self.require(topic_id), approve):
+            yield
 
     async def release(self, topic_id: TopicId) -> None:
         """Leave a topic and free its place, but erase nothing. Raises UnknownTopic."""
@@ -334,8 +333,10 @@ class Topics(Service):
         series = Series.NEIGHBORS if neighbors_only else Series.KEPT if keep else Series.LIVE_ONLY
         topic = self._topics.get(topic_id)
         message = Outgoing(payload, series, queue, queue_ttl_s, confirm, to_person, with_expiry)
-        if topic is None or topic.is_leaving or topic.settings.account:
+        if topic is None or topic.settings.account:
             raise UnknownTopic("this topic is not joined")
+        if topic.is_leaving:
+            raise UnknownTopic("this topic is being left")
         if topic.access.name == "keeper":
             raise ModeMismatch("a keeper cannot write: join with a member's invitation")
         try:
@@ -591,6 +592,20 @@ class Topics(Service):
         topic.open(settings)
         topic.part(Joining).seek(named, is_new=is_new, is_new_plan=is_new_plan)
 
+    @asynccontextmanager
+    async def _departing(self, topic: Topic, approve: Approve | None) -> AsyncIterator[None]:
+        try:
+            is_handed_over = await self._hand_over(topic)
+            topic.is_leaving = True
+            if approve:
+                await approve(is_handed_over)
+            for part in topic.parts:
+                part.leaving()
+                await part.departing()
+            yield
+        finally:
+            topic.is_leaving = topic.is_left
+
     async def _hand_over(self, topic: Topic) -> bool:
         if not (topic.settings.history or topic.settings.state_bytes):
             return True
@@ -601,6 +616,7 @@ class Topics(Service):
                 for part in topic.parts:
                     await part.finish_writing()
             self._turns.close(topic.topic_id)
+            topic.is_leaving = True
             return await topic.hand_over()
         return False
 

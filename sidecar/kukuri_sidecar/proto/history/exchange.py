@@ -318,10 +318,6 @@ class HistoryExchange(Struct):
         self.is_leaving = any(may_have_own(self.store, kind, self._is_owed) for kind in self.KINDS)
         return self.is_leaving
 
-    def may_have_written(self) -> bool:
-        """Return False if a short look shows that we have nothing to hand over."""
-        return any(may_have_own(self.store, kind, self._is_own) for kind in self.KINDS)
-
     def end_handover(self) -> None:
         """Stop looking."""
         self.is_leaving = False

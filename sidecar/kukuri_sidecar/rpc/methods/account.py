@@ -350,11 +350,15 @@ async def account_add(call: Call, params: AccountAddParams) -> AccountResult:
 
 @rpc("account.leave", errors=(ModeMismatch, LastCopy, StorageError), waits=True)
 async def account_leave(call: Call, params: AccountLeaveParams) -> AccountLeaveResult:
-    """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys."""
-    accounts = call.server.node.accounts
-    return AccountLeaveResult(
-        *noted(accounts.require().rehearse_leave() if params.dry_run else await accounts.leave()), []
+    """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys.
+
+    If only this device holds the person's key of a group that it is not in, the call fails with `last_copy`
+    and the reason `last_admin`, unless you pass `discard`.
+    """
+    notes, reasons = await call.server.node.leaving.leave_account(
+        discard=params.discard, dry_run=params.dry_run
     )
+    return AccountLeaveResult(*noted(notes), reasons)
 
 
 def _shown(call: Call) -> AccountResult:

@@ -8,7 +8,6 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Literal
 
-from anyio import to_thread
 from msgspec import UNSET, Meta, UnsetType
 from msgspec.structs import replace
 
@@ -47,7 +46,6 @@ from kukuri_sidecar.rpc.methods.values import (
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.groups.warnings import Leave
     from kukuri_sidecar.node.topics.publisher import Published
     from kukuri_sidecar.node.topics.turns import Turn
     from kukuri_sidecar.wire.ids import TopicId
@@ -197,116 +195,35 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
 
     Unless you only pause, the call erases the topic's key and history before it returns. That also works for
     a private topic or a history of an earlier run that is not joined now, and it declines a group of the
-    account that is `waiting`. A topic that is not joined gets the notes of a leave without a neighbour, and
-    `writes_unconfirmed` whenever it has a history or a state.
+    account that is `waiting`.
 
     Before that it waits, for at most 20 s, until a neighbour holds what this device has written to the
-    history and the state. If none does, it leaves all the same, and `note` says so. A dry run waits for
-    at most 2 s.
+    history and the state. Writes fail meanwhile. If leaving would lose something for good, the call fails
+    with `last_copy` and changes nothing, unless you pass `discard`. A dry run returns the `reasons` instead,
+    and waits for at most 2 s.
 
     In a group, this device stops being a member. If it was its person's last device, the person leaves too,
     unless that is the owner, has an open link or an account with other devices, or this device lacks the
     person's key; `group.members` then lists the person as `away`. The wait includes the `pending_handovers`,
     and `note` names those that have not finished.
     """
-    topic_id = read_topic_id(params.topic_id, "topic_id")
-    if topic_id == call.server.node.topics.hidden:
-        raise UnknownTopic("this topic is not joined")
+    topic_id, leaving = read_topic_id(params.topic_id, "topic_id"), call.server.node.leaving
     if params.dry_run:
-        return await _rehearse_leave(call, topic_id, params)
-    if not params.discard and (reasons := (await _rehearse_leave(call, topic_id, params)).reasons):
-        raise LastCopy("leaving would lose what only this device has: pass `discard`", reasons=reasons)
-    following = call.server.node.history.following
-    if params.cursor_prefix is not None and following.release(topic_id, params.cursor_prefix):
-        return TopicLeaveResult(reasons=[], state=literal(call.server.node.topics.list([topic_id])[0].state))
-    membership = call.server.node.groups.open.get(topic_id)
-    departure = None
-    if params.forget and membership:
-        from kukuri_sidecar.node.groups.warnings import Leave
-
-        departure = Leave(membership, membership.group)
-    may_lose_writes = False
-
-    async def read_unjoined() -> None:
-        nonlocal departure, may_lose_writes
-        departure, may_lose_writes = await _unjoined(call, topic_id)
-
-    leave = partial(call.server.node.topics.leave, topic_id, forget=params.forget, on_unjoined=read_unjoined)
-    account = call.server.node.accounts.current
-    if (
-        params.forget
-        and account
-        and not call.server.node.topics.find(topic_id)
-        and await account.decline(topic_id)
-    ):
-        with suppress(UnknownTopic):  # Only a group that was lost to damage has something to erase.
-            await leave()
-        note, notes = _leave_notes(departure, is_handed_over=not may_lose_writes)
-        return TopicLeaveResult(reasons=[], state="left", note=note, notes=notes)
-    left = await leave()
-    note, notes = _leave_notes(departure, is_handed_over=left.is_handed_over and not may_lose_writes)
-    if params.remove_blobs:
-        await call.server.node.blobs.transfers.remove_topic(topic_id)
-    return TopicLeaveResult(reasons=[], state=literal(left.state), note=note, notes=notes)
-
-
-async def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParams) -> TopicLeaveResult:
-    node, prefix = call.server.node, params.cursor_prefix
-    topic = node.topics.find(topic_id)
-    erases = params.forget and (prefix is None or not node.history.following.has_others(topic_id, prefix))
-    is_handed_over = not (topic and erases) or await topic.would_hand_over()
-    if not node.topics.find(topic_id):  # It may have been left during the wait.
-        account = node.accounts.current
-        if not (params.forget and account and account.would_decline(topic_id)):
-            node.topics.to_leave(topic_id, forget=params.forget)
-        unjoined, may_lose_writes = await _unjoined(call, topic_id)
-        note, notes = _leave_notes(unjoined, is_handed_over=not may_lose_writes)
-        return TopicLeaveResult(reasons=[], state="left", note=note, notes=notes)
-    result = TopicLeaveResult(reasons=[], state=literal(node.topics.list([topic_id])[0].state))
-    if not erases:
-        return result
-    departure = None
-    if membership := node.groups.open.get(topic_id):
-        from kukuri_sidecar.node.groups.warnings import Leave
-
-        departure = Leave.rehearsed(membership)
-    note, notes = _leave_notes(departure, is_handed_over=is_handed_over)
-    return replace(result, reasons=_reasons(notes), note=note, notes=notes)
-
-
-def _reasons(notes: NotesIfAny) -> LossReasons:
-    names = {"writes_unconfirmed": "unsent", "last_admin": "last_admin"}
-    return [literal(names[one.code]) for one in notes or () if one.code in names]
-
-
-async def _unjoined(call: Call, topic_id: TopicId) -> tuple[Leave | None, bool]:
-    """Return the leave of a group that is not joined, and whether a topic may hold writes of this device.
-
-    Its stores stay closed, as opening one can change it, and no neighbour is there to confirm anything.
-    """
-    node = call.server.node
-    if (trace := node.topics.traces.of(topic_id)) is None:
-        return None, False
-    has_stores = bool(node.history.disk.profile and (trace.history or trace.state_bytes))
-    if not trace.is_private:
-        return None, has_stores
-    await to_thread.run_sync(node.groups.prepare)
-    from kukuri_sidecar.node.groups.unjoined import read_unjoined
-    from kukuri_sidecar.node.groups.warnings import Leave
-
-    entry = node.autosave.topics.entries.get(topic_id.hex()) if node.autosave else None
-    if (stored := await read_unjoined(node.groups, topic_id, entry.keys if entry else None)) is None:
-        return None, has_stores
-    own = stored.group.own
-    return Leave(stored, stored.group), has_stores and not (own and own.kind == "keeper")
-
-
-def _leave_notes(departure: Leave | None, *, is_handed_over: bool) -> tuple[str | UnsetType, NotesIfAny]:
-    from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
-
-    warnings = departure.warnings(is_handed_over=is_handed_over) if departure else ()
-    note, notes = noted([*warnings, None if is_handed_over else UNCONFIRMED])
-    return note or UNSET, notes or UNSET
+        state, outcome = await leaving.rehearse(
+            topic_id, forget=params.forget, cursor_prefix=params.cursor_prefix
+        )
+    else:
+        state, outcome = await leaving.leave(
+            topic_id,
+            forget=params.forget,
+            discard=params.discard,
+            remove_blobs=params.remove_blobs,
+            cursor_prefix=params.cursor_prefix,
+        )
+    note, notes = noted(outcome.notes())
+    return TopicLeaveResult(
+        state=literal(state), reasons=outcome.reasons, note=note or UNSET, notes=notes or UNSET
+    )
 
 
 @rpc(

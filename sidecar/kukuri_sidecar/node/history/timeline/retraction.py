@@ -8,7 +8,7 @@ from itertools import chain
 
 import anyio
 
-from kukuri_sidecar.errors import SidecarError, UnknownMessage
+from kukuri_sidecar.errors import SidecarError, UnknownMessage, UnknownTopic
 from kukuri_sidecar.node.history.files import DUE, HAS_EDITED
 from kukuri_sidecar.node.history.folding import attachment_of
 from kukuri_sidecar.node.history.opening import Found, writer_of
@@ -38,12 +38,15 @@ async def retract_one(
     history: TopicHistory, message: Envelope, name: MessageId, of_other: RetractOther | None
 ) -> None:
     """Retract just this message. Without a neighbour, raises StorageError if that cannot be saved."""
-    if message.author == history.topic.context.secret.endpoint_id:
-        store, position = history.store, position_of(message)
-        while history.topic.access.awaits_disk() or position[TIME_BYTES:] in store.staged:
-            await store.settle()
-            await store.database.writer.drained()
-            await anyio.lowlevel.checkpoint()
+    is_own = message.author == history.topic.context.secret.endpoint_id
+    store, position = history.store, position_of(message)
+    while is_own and (history.topic.access.awaits_disk() or position[TIME_BYTES:] in store.staged):
+        await store.settle()
+        await store.database.writer.drained()
+        await anyio.lowlevel.checkpoint()
+    if history.topic.is_leaving:  # Its handover would miss the retraction.
+        raise UnknownTopic("this topic is being left")
+    if is_own:
         if history.topic.join.neighbors:
             _retract_own(history, message, name)
         elif store.is_new(Kind.RETRACTION, position):

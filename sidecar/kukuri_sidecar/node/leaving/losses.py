@@ -1,0 +1,99 @@
+"""What a leave can lose for good, and the remedy for each."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from kukuri_sidecar.common_types import LossReason
+from kukuri_sidecar.errors import LastCopy
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.proto.group.group import Group
+    from kukuri_sidecar.proto.group.log import Grant
+
+
+class Loss(NamedTuple):
+    """A reason for the host, and its words for the user."""
+
+    reason: LossReason
+    text: str
+
+
+UNSENT = Loss(
+    "unsent",
+    "nobody else is known to hold all that this device has written (stay in the topic until a member or a "
+    "keeper is online and has it)",
+)
+UNSENDABLE = Loss(
+    "unsent",
+    "nobody else is known to hold all that this device has written, and it is not in the group (get back in "
+    "to send it, or copy what you need)",
+)
+LAST_READER = Loss(
+    "last_reader",
+    "no other device could read the group's messages and state (add a device or a member first, or make a "
+    "backup)",
+)
+LAST_ADMIN = Loss(
+    "last_admin",
+    "nobody who stays could invite or remove people (have the owner make one of them an admin first)",
+)
+OWNERS_KEY = Loss(
+    "last_admin",
+    "the owner's key would be gone, and with it the right to appoint admins (export the key first, or let "
+    "your account bring it to another device or a keeper)",
+)
+PERSONS_KEY = Loss(
+    "last_admin",
+    "the account holds your only key to a group that this device is not in (enter that group first, or let "
+    "the account reach another device or a keeper)",
+)
+
+
+def reasons_of(losses: Sequence[Loss]) -> list[LossReason]:
+    """Return each reason once."""
+    return list(dict.fromkeys(one.reason for one in losses))
+
+
+def refuse(losses: Sequence[Loss]) -> None:
+    """Raise LastCopy if there are any."""
+    if losses:
+        text = "; ".join(one.text for one in losses)
+        raise LastCopy(f"not left, as {text}; to leave anyway, pass `discard`", reasons=reasons_of(losses))
+
+
+def is_owners_device(group: Group) -> bool:
+    """Return whether this device is one of the owner's."""
+    return group.own is not None and group.own.person is group.log.owner
+
+
+def of_group(
+    group: Group, going: Container[bytes], *, has_content: bool, is_key_elsewhere: bool
+) -> list[Loss]:
+    """Return what a group loses with this device and the devices and persons that are ``going`` too.
+
+    ``is_key_elsewhere`` says that an export or an account can bring the owner's key back.
+    """
+    own = group.own
+    if own is None or not group.can_write:
+        return []
+    devices = (one for one in group.roster.active.values() if one.kind == "device" and one is not own)
+    staying = [one for one in devices if one.key not in going and one.person.key not in going]
+    if not staying:
+        return [LAST_READER] if has_content else []
+    losses, is_owner = [], is_owners_device(group)
+    has_heir = any(one.person is own.person and _has_key(group, one) for one in staying)
+    if is_owner and own.person.key not in going and (is_key_elsewhere or has_heir):
+        return []  # The owner can go on running the group.
+    if is_owner and group.stored_key:
+        losses.append(OWNERS_KEY)
+    if group.roster.office_of(own.person) and not any(group.roster.office_of(one.person) for one in staying):
+        losses.append(LAST_ADMIN)
+    return losses
+
+
+def _has_key(group: Group, device: Grant) -> bool:
+    """A link does not pass the person's key on."""
+    via = group.log.via_of(device.made[0])
+    return via is None or via.kind != "link"
