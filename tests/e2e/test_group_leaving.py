@@ -2,6 +2,7 @@
 
 import pytest
 
+from e2e.hosts import refused
 from e2e.groups import bring, create, entries, invite, lists, pause, put, reads, say, texts
 from e2e.hosts import meet, new_topic
 from peers.sidecar import node
@@ -41,7 +42,7 @@ async def test_all_that_was_written_has_arrived_when_leaving_is_answered(how):
         if how == "removing itself":
             assert not (await ben.call("group.remove", topic_id=topic, endpoint_id=ben.endpoint_id))["note"]
         else:
-            assert await ben.call("topic.leave", topic_id=topic) == {"state": "left"}
+            assert await ben.call("topic.leave", topic_id=topic) == {"state": "left", "reasons": []}
         if how != "no group":
             await lists(ada, topic, {ada: "owner"})
         assert (await texts(ada, topic), await entries(ada, topic)) == written
@@ -52,9 +53,11 @@ async def test_leaving_warns_of_unsent_writes_and_of_the_last_admin():
         await bring(ada, topic := await create(ada), ben)
         await pause(ben, topic)
         await put(ben, topic, only=b"here")
-        note = (await ben.call("topic.leave", topic_id=topic))["note"]
+        assert await refused(ben, "last_copy", "topic.leave", topic_id=topic) == {"reasons": ["unsent"]}
+        assert await refused(ada, "last_copy", "topic.leave", topic_id=topic) == {"reasons": ["last_admin"]}
+        note = (await ben.call("topic.leave", topic_id=topic, discard=True))["note"]
         assert ("lost" in note, "admin" in note) == (True, False)
-        note = (await ada.call("topic.leave", topic_id=topic))["note"]
+        note = (await ada.call("topic.leave", topic_id=topic, discard=True))["note"]
         assert ("lost" in note, "admin" in note) == (False, True)
 
 
@@ -66,7 +69,7 @@ async def test_the_wait_ends_if_the_neighbour_has_no_room():
             await say(ben, topic, text)
         await ben.join(topic, ada.address)
         await reads(ada, topic, b"2")
-        assert "lost" in (await ben.call("topic.leave", topic_id=topic))["note"]
+        assert await refused(ben, "last_copy", "topic.leave", topic_id=topic) == {"reasons": ["unsent"]}
 
 
 @pytest.mark.parametrize("how", ["removed", "left"])
@@ -80,7 +83,7 @@ async def test_who_comes_back_is_not_held_up_by_a_message_that_never_came(how):
         await say(ben, topic, b"unaware")
         if how == "left":
             await pause(ben, topic)
-            await ben.call("topic.leave", topic_id=topic)
+            await ben.call("topic.leave", topic_id=topic, discard=True)
         await ada.call("topic.join", topic_id=topic)
         if how == "removed":
             await ben.call("topic.join", topic_id=topic, bootstrap=[ada.address])

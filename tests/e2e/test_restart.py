@@ -61,8 +61,7 @@ async def test_a_private_topic_never_comes_back_public(tmp_path, history):
             assert "private one has the same name" in (await ada.call("topic.join", topic="Staff"))["note"]
             assert holds(tmp_path, KEY) == []
             left = await ada.call("topic.leave", topic_id=topic)
-            codes = [one["code"] for one in left.get("notes", ())]
-            assert (left["state"], codes) == ("left", [] if history is None else ["writes_unconfirmed"])
+            assert left == {"state": "left", "reasons": []}
             assert list(tmp_path.glob("history-*")) == []
             assert holds(tmp_path, bytes.fromhex(topic)) == []
             await refused(ada, "unknown_topic", "topic.leave", topic_id=topic)

@@ -183,7 +183,7 @@ async def test_leaving_is_told_as_leaving() -> None:
     topic = new_topic()
     async with nodes(2) as (a, b):
         await meet(topic, a, b)
-        assert await a.call("topic.leave", topic_id=topic) == {"state": "left"}
+        assert await a.call("topic.leave", topic_id=topic) == {"state": "left", "reasons": []}
         assert (await b.wait("topic.neighbor_down", topic_id=topic))["reason"] == "left"
         assert (await a.wait("topic.neighbor_down", topic_id=topic))["reason"] == "local"
         event = await b.wait("topic.state", topic_id=topic, state="isolated", reason="left")

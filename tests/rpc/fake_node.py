@@ -195,6 +195,7 @@ class Node:
         self.groups = SimpleNamespace(open={}, standing=lambda _: None)
         self.accounts, self.topics.hidden = SimpleNamespace(current=None), None
         self.autosave = self.profile = None
+        self.leaving = self.topics
         self.peers = Peers()
         self.providers = ProviderRegistry()
         self.discovery = Discovery(emit)

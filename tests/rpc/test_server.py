@@ -366,7 +366,7 @@ def test_topics_and_their_events() -> None:
         published = host.result("topic.publish", topic_id=TOPIC, payload_b64="aGVsbG8=")
         # BLAKE3("hello")
         assert published["message_id"] == "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f"
-        assert host.result("topic.leave", topic_id=TOPIC) == {"state": "left"}
+        assert host.result("topic.leave", topic_id=TOPIC) == {"state": "left", "reasons": []}
         assert host.result("events.unsubscribe", subscription=1) == {"last_seq": 3, "missed": 0}
 
 

@@ -86,7 +86,7 @@ async def test_a_member_leaves_offline_exactly_if_its_writes_are_sent(town, what
 
 
 async def room_of_two(town):
-    ada, ben, options = await start(town), await start(town), {"history": {"forever": True}, "state": True}
+    ada, ben, options = await start(town), await start(town), {"history": {"forever": True}, "state": {}}
     for one in (ada, ben):
         joined = await one.laptop.call("topic.join", topic="square", password="a long secret", **options)
         one.topic_id = joined["topic_id"]
@@ -225,7 +225,7 @@ async def test_a_removed_device_must_discard_only_what_it_could_not_send(town):
     await away(ben)
     for one in (ben, cem):
         await ada.call("group.remove", endpoint_id=one.laptop.id)
-    await sleep(10)
+        await sleep(10)
     await leaves(cem)
     await away(ada)
     await back(ben)

@@ -18,7 +18,7 @@ WRITES = {
 
 
 async def codes(device, **params):
-    return [one["code"] for one in (await device.call("topic.leave", **params)).get("notes", ())]
+    return [one["code"] for one in (await device.call("topic.leave", discard=True, **params)).get("notes", ())]
 
 
 async def restart(device):
@@ -74,7 +74,7 @@ async def test_a_group_that_is_not_joined_warns_that_the_persons_key_goes(town):
     ada = await founder(town)
     await guest(town, ada, "device")
     await restart_without_the_topic(ada)
-    expected = ["person_key_leaves", "leave_unheard", "writes_unconfirmed"]
+    expected = ["person_key_leaves", "leave_unheard"]
     assert [await codes(ada, dry_run=True), await codes(ada)] == [expected, expected]
 
 

@@ -146,8 +146,8 @@ class Life(Mishaps):
             await self._fetch(person, old, new)
             for room in self._rooms_of(person):
                 room.inherit(old, new)
-                await old.call("topic.leave", topic_id=room.id)
-            await old.call("account.leave")
+                await old.call("topic.leave", topic_id=room.id, discard=True)
+            await old.call("account.leave", discard=True)
             await person.devices.pop(0).quit()
 
     async def replaces_in_haste(self, person, many_notes=False):
@@ -209,7 +209,7 @@ class Life(Mishaps):
 
     async def rejoins_account(self, person):
         await self._get_keeper(person)
-        await (device := person.devices[0]).call("account.leave")
+        await (device := person.devices[0]).call("account.leave", discard=True)
         await device.call("account.join", secret=person.secret, bootstrap=[person.keeper.id])
         await self._enters(device, [])
         await self._release(person, device)
@@ -236,7 +236,7 @@ class Life(Mishaps):
         return room
 
     async def steps_out(self, person, room):
-        await (device := person.devices[0]).call("topic.leave", topic_id=room.id)
+        await (device := person.devices[0]).call("topic.leave", topic_id=room.id, discard=True)
         room.erase(person, device)
         await sleep(self.rng.choice((0, 5)))
         await device.call("account.add", topic_id=room.id)
@@ -245,7 +245,7 @@ class Life(Mishaps):
         room.former_ids[person] = room.ids.pop(person)
         room.by_key[person].clear()
         for device in person.devices:
-            await device.call("topic.leave", topic_id=room.id)
+            await device.call("topic.leave", topic_id=room.id, discard=True)
             room.erase(person, device)
             await sleep(self.rng.choice((0, 2)))
 

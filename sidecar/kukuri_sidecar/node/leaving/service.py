@@ -131,7 +131,8 @@ class Leaving:
         if not (own and (own in targets or own.person in targets)):
             yield Outcome()
             return
-        copy_of(group).end(targets)  # A removal that is not permitted must fail as such, and at once.
+        trial = copy_of(group)  # A removal that is not permitted must fail as such, and at once.
+        trial.end([trial.log.grants[one.id] for one in targets])
         outcome = Outcome(departure=Departure(membership, group))
 
         async def approve(is_handed_over: bool) -> None:

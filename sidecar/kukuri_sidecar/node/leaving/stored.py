@@ -59,7 +59,7 @@ async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: Topi
         nonlocal has_unsent, has_content
         sent, saved = store.saved_sent()
         holders = Holders.decode(saved, sent)
-        after = holders.after if any(map(access.has_gone, holders.ids)) else sent
+        after = holders.after if holders.has_lost_one(access) else sent
         while after < store.last and not has_unsent:
             rows, after = read(after, STEP_ROWS)
             has_unsent = bool(rows)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.ids import EndpointId
 
 MOST_HOLDERS = 32  # Ours: they are saved with each proof, which must stay small.
@@ -23,6 +24,10 @@ class Holders(Struct):
         if len(self.ids) >= MOST_HOLDERS:
             self.after, self.ids = after, ()
         self.ids += (member,)
+
+    def has_lost_one(self, access: TopicAccess) -> bool:
+        """Return whether a holder has gone from a group in which we can still ask the others."""
+        return any(map(access.has_gone, self.ids)) and access.is_admitted
 
     def encode(self, sent: int) -> bytes:
         """Return what is saved beside the arrival number up to which our entries are sent."""

@@ -97,7 +97,7 @@ class Unsent:
 
     def access_changed(self) -> None:
         """Compare again what a member has shown that has gone from the group since."""
-        if any(map(self._copy.topic.access.has_gone, self._holders.ids)):
+        if self._holders.has_lost_one(self._copy.topic.access):
             self._doubt_holders()
 
     def keeper_removed(self) -> None:
