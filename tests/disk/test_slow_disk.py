@@ -42,7 +42,7 @@ async def test_every_flush_takes_half_a_second(disk):
         await until(is_kept, "kept file", 90)
         disk.flush_ms = 0
         for topic in (group, album):
-            await ada.call("topic.leave", topic_id=topic)
+            await ada.call("topic.leave", topic_id=topic, discard=True)
     check_threads(disk)
 
 

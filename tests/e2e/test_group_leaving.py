@@ -2,9 +2,8 @@
 
 import pytest
 
-from e2e.hosts import refused
 from e2e.groups import bring, create, entries, invite, lists, pause, put, reads, say, texts
-from e2e.hosts import meet, new_topic
+from e2e.hosts import meet, new_topic, refused
 from peers.sidecar import node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]

@@ -109,7 +109,10 @@ async def test_a_topic_pauses_over_a_restart(tmp_path: Path) -> None:
     async with node() as other:
         async with node(data_dir=profile) as host:
             await meet(topic, host, other, remember=True)
-            assert await host.call("topic.leave", topic_id=topic, forget=False) == {"state": "paused", "reasons": []}
+            assert await host.call("topic.leave", topic_id=topic, forget=False) == {
+                "state": "paused",
+                "reasons": [],
+            }
             assert (await host.wait("topic.state", topic_id=topic, state="paused"))["neighbors"] == 0
             assert await close_stdin(host) == 0
         async with sidecar() as host:

@@ -22,5 +22,5 @@ async def test_an_index_is_remembered_and_stays_on_its_node(tmp_path):
         await ada.call("topic.join", topic_id=topic)
         assert await indexed(ada) == ["channel"]
         assert await ada.call("topic.count", topic_id=topic, where={"channel": "dogs"}) == {"count": 1}
-        await ada.call("topic.leave", topic_id=topic)
+        await ada.call("topic.leave", topic_id=topic, discard=True)
         assert not list(tmp_path.glob("history-*"))

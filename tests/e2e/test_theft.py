@@ -94,7 +94,7 @@ async def test_an_owner_who_has_left_on_her_old_computer_comes_back(tmp_path, ne
             topic = await create(old)
             await bring(old, topic, ben)
             await copy(old, tmp_path / "new", new_device=new_device)
-            await old.call("topic.leave", topic_id=topic)
+            await old.call("topic.leave", topic_id=topic, discard=True)
             await lists(ben, topic, {ben: "member"})
         await say(ben, topic, b"meanwhile")
         await pause(ben, topic)

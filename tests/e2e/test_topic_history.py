@@ -113,7 +113,7 @@ async def test_a_restart_a_damaged_file_and_leaving(tmp_path: Path) -> None:
         assert (await kept(host, damaged), await kept(host, sound)) == ([], [b"hello"])
         assert [file.suffix for file in files(tmp_path)] == [".sqlite2", ".corrupt", ".sqlite2"]
         for topic in topics:
-            await host.call("topic.leave", topic_id=topic)
+            await host.call("topic.leave", topic_id=topic, discard=True)
         assert files(tmp_path, logs=True) == []
 
 

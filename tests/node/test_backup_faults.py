@@ -289,7 +289,7 @@ async def test_leaving_is_no_loss_and_cron_hears_of_a_new_or_damaged_profile(tmp
     async with node(data_dir=named(old)) as ada:
         topic = await fill(ada, tmp_path)
         await ada.call("profile.backup", **params)
-        await ada.call("topic.leave", topic_id=topic)
+        await ada.call("topic.leave", topic_id=topic, discard=True)
         result = await ada.call("profile.backup", **params)
         assert (result["damaged"], result["kept_as"]) == (False, None)
     async with node(data_dir=named(tmp_path / "new")) as new:

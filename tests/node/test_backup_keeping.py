@@ -238,7 +238,7 @@ async def test_a_repair_and_a_deletion_keep_the_backup_but_leaving_does_not(ada)
         assert "deleted" in await backed_up()
         await put_notes(host, topic, NOTES, b"once more")
         assert not await backed_up()
-        await host.call("topic.leave", topic_id=topic, remove_blobs=True)
+        await host.call("topic.leave", topic_id=topic, remove_blobs=True, discard=True)
         assert not await backed_up()
     assert not list(ada.glob("state-*"))
 

@@ -323,6 +323,15 @@ def test_a_host_hears_that_a_cursor_has_caught_up(host: Host) -> None:
     host.result("events.unsubscribe", subscription=number)
 
 
+def test_a_leave_that_would_erase_the_only_copy_needs_discard(host: Host) -> None:
+    topic = {"topic_id": host.result("topic.join", topic="diary", history={})["topic_id"]}
+    host.result("topic.publish", **topic, payload_b64="aGk=", if_isolated="queue")
+    refusal = host.call("topic.leave", **topic)["error"]
+    assert (refusal["code"], refusal["data"]["details"]) == (1307, {"reasons": ["unsent"]})
+    assert host.result("topic.count", **topic) == {"count": 1}
+    assert host.result("topic.leave", **topic, discard=True)["reasons"] == ["unsent"]
+
+
 def test_a_host_hears_that_its_account_has_changed(host: Host) -> None:
     number = host.result("events.subscribe", types=["account.changed"])["subscription"]
     host.result("account.create")

@@ -139,7 +139,7 @@ async def test_the_last_device_names_the_keys_that_go_with_it(town):
     ada = await start(town)
     await ada.call("account.create")
     await ada.call("topic.leave", topic_id=await group(ada, "notes"))
-    assert "erased: 'notes'" in (await ada.call("account.leave"))["note"]
+    assert "erased: 'notes'" in (await ada.call("account.leave", discard=True))["note"]
 
 
 @in_town

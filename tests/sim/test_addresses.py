@@ -67,7 +67,7 @@ async def test_only_the_relay_mode_hides_a_move_from_the_removed(town, remedy):
         await ada.call("config.set", patch=ONLY, persist=True)
     elif remedy == "a new group":
         for one in ada, ben:
-            await one.call("topic.leave", topic_id=topic)
+            await one.call("topic.leave", topic_id=topic, discard=True)
         topic = await group(ada, "new club", ben)
     await ada.quit()
     ada.move()

@@ -69,7 +69,7 @@ async def test_moving_keeps_private_conversations(town):
     await ben.laptop.quit()
     new = await joined(town, invitation)
     assert (await ada.call("group.members"))["pending_handovers"] == [new.laptop.id]
-    assert (await ada.call("topic.leave"))["note"] == warnings.TAKES_KEY
+    assert (await ada.call("topic.leave", discard=True))["note"] == warnings.TAKES_KEY
     await sleep(5)
     assert await count(new, with_person=True) == 30
     assert (await new.laptop.call("topic.join", invitation=invitation))["note"] is None
@@ -157,7 +157,7 @@ async def test_leaving_names_an_unfinished_handover(town):
     new = await joined(town, await link(ada, private_messages=True))
     await new.laptop.kill()
     began_s = town.unix_s
-    assert new.laptop.id in (await ada.call("topic.leave"))["note"]
+    assert new.laptop.id in (await ada.call("topic.leave", discard=True))["note"]
     assert town.unix_s - began_s < 21
 
 

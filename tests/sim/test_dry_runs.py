@@ -63,9 +63,11 @@ async def ask(laptop, method, **params):
 async def ask_and_do(laptop, method, **params):
     """Return the note that a dry run and the call agree on, or the kind of their error."""
     await sleep(10)
+    if method in ("topic.leave", "account.leave", "group.remove"):
+        params["discard"] = True
     dry, real = await ask(laptop, method, **params), await outcome(laptop, method, **params)
     assert (dry.get("error"), dry.get("note")) == (real.get("error"), real.get("note")), (method, params)
-    assert dry.get("notes") == real.get("notes")
+    assert (dry.get("notes"), dry.get("reasons")) == (real.get("notes"), real.get("reasons"))
     assert (dry.get("exposed"), dry.get("unknown")) == (real.get("exposed"), real.get("unknown"))
     return real.get("error") or real.get("note") or ""
 

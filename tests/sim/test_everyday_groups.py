@@ -103,7 +103,7 @@ async def test_a_group_lasts_whatever_the_options_say_and_leaving_erases_it(town
     async with node(town, data_dir=disk, config=config) as ada:
         assert await texts(ada, topic) == [b"alone"]
         await ada.call("topic.join", topic_id=topic, access="private")
-        await ada.call("topic.leave", topic_id=topic)
+        await ada.call("topic.leave", topic_id=topic, discard=True)
     assert not [path for path in disk.iterdir() if topic in path.name]
     assert not holds(disk, topic.encode())
 

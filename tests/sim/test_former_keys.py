@@ -73,7 +73,7 @@ async def unsent(device, wait_ms=0):
 
 
 async def warns(device, method="topic.leave", **params):
-    return UNCONFIRMED in ((await device.call(method, **params)).get("note") or "")
+    return UNCONFIRMED in ((await device.call(method, discard=True, **params)).get("note") or "")
 
 
 @pytest.mark.parametrize("what", WRITES)

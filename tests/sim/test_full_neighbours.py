@@ -66,7 +66,7 @@ async def test_a_preview_warns_within_two_seconds_if_only_a_full_keeper_is_onlin
         for preview in PREVIEWS.values():
             assert await warns(town, preview(ada)) == (True, pytest.approx(2, abs=0.05))
         assert await count(ada) == what.count("message")
-        assert UNCONFIRMED in (await ada.call("topic.leave"))["note"]
+        assert UNCONFIRMED in (await ada.call("topic.leave", discard=True))["note"]
 
 
 @in_town
@@ -103,7 +103,7 @@ async def test_a_preview_hinders_neither_writes_nor_a_leave(town, preview):
         for write in WRITES.values():
             await write(ada)
         await ada.call("topic.leave", forget=False)
-        await ada.call("topic.leave")
+        await ada.call("topic.leave", discard=True)
         with pytest.raises(UnknownTopic):
             await asking
 

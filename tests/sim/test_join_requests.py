@@ -172,7 +172,7 @@ async def test_an_enrolled_keeper_holds_requests_until_the_group_is_deleted(town
     await served.laptop.quit()
     assert saved(served.laptop)
     kept_rooms.delete(served.laptop._profile, TopicId.from_hex(topic))
-    await ada.call("topic.leave", topic_id=topic)
+    await ada.call("topic.leave", topic_id=topic, discard=True)
     assert saved(served.laptop) == saved(ada) == []
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from kukuri_sidecar.errors import LastCopy, UnknownTopic
 from sim.family import count, founder, guest, send, start
-from sim.test_leave_notes import WRITES, restart, restart_without_the_topic, with_keeper
+from sim.leavers import WRITES, restart, restart_without_the_topic, with_keeper
 from sim.town.system import full_disk
 from sim.town.town import in_town
 

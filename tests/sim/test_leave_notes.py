@@ -8,33 +8,15 @@ from kukuri_sidecar.errors import UnknownTopic
 from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.replication import holders
 from sim.family import founder, guest, send, start
+from sim.leavers import WRITES, restart, restart_without_the_topic, with_keeper
 from sim.town.system import full_disk
 from sim.town.town import in_town
 
-WRITES = {
-    "message": lambda device: send(device, bytes(3_000)),
-    "value": lambda device: device.call("state.set", key="key", value_b64="AAAA" * 1_000),
-}
-
 
 async def codes(device, **params):
-    return [one["code"] for one in (await device.call("topic.leave", discard=True, **params)).get("notes", ())]
-
-
-async def restart(device):
-    await device.laptop.quit()
-    await device.laptop.start()
-    await sleep(10)
-
-
-async def restart_without_the_topic(device):
-    """A group is always remembered, so a lower limit has to crowd it out."""
-    laptop = device.laptop
-    await device.call("topic.join", remember=False)
-    other = (await laptop.call("topic.join", topic="other", remember=True))["topic_id"]
-    laptop.config = {**laptop.config, "limits": {"topics": 1}}
-    await restart(device)
-    assert [one["topic_id"] for one in (await laptop.call("topic.list"))["topics"]] == [other]
+    return [
+        one["code"] for one in (await device.call("topic.leave", discard=True, **params)).get("notes", ())
+    ]
 
 
 def traces(laptop):
@@ -94,16 +76,6 @@ async def test_a_topic_of_an_earlier_run_warns_if_it_may_hold_writes(town, case)
         (ada.laptop._profile / log_name(bytes.fromhex(ada.topic_id))).unlink()
     expected = [] if case == "nothing stored" else ["writes_unconfirmed"]
     assert [await codes(ada, dry_run=True), await codes(ada)] == [expected, expected]
-
-
-async def with_keeper(town):
-    """Return a member, the owner and their keeper."""
-    owner = await founder(town)
-    ada, keeper = await guest(town, owner), await start(town)
-    invitation = (await owner.call("topic.invite", role="keeper"))["invitation"]
-    keeper.topic_id = (await keeper.laptop.call("topic.join", invitation=invitation))["topic_id"]
-    await sleep(10)
-    return ada, owner, keeper
 
 
 @pytest.mark.parametrize("case", ["at once", "after a restart", "the keeper has the earlier ones"])

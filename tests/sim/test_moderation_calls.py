@@ -216,9 +216,9 @@ async def test_the_last_admin_is_told_what_nobody_can_lift(town):
     door = await ada.call("topic.invite", topic_id=topic, approval=True)
     personal = await ada.call("topic.invite", topic_id=topic, uses=3)
     await sleep(10)
-    assert await ben.call("topic.leave", topic_id=topic, dry_run=True) == {"state": "joined"}
+    assert await ben.call("topic.leave", topic_id=topic, dry_run=True) == {"state": "joined", "reasons": []}
     for dry_run in (True, False):
-        assert codes(await ada.call("topic.leave", topic_id=topic, dry_run=dry_run)) == {
+        assert codes(await ada.call("topic.leave", topic_id=topic, dry_run=dry_run, discard=True)) == {
             "last_admin": {},
             "admins_only_stays": {},
             "read_only_stays": {"persons": [silent]},

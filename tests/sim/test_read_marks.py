@@ -93,7 +93,7 @@ async def test_a_device_sends_its_pending_marks_before_it_goes(town, end):
     if end == "offline":
         await ada.laptop.call("node.set_offline", offline=True)
     else:
-        await ada.call("topic.leave", forget=end == "leave")
+        await ada.call("topic.leave", forget=end == "leave", discard=True)
     await send(ben, {})
     await phone.laptop.start()
     await sleep(20)

@@ -85,7 +85,7 @@ async def test_a_leave_warns_if_the_only_neighbour_cannot_save(town, monkeypatch
     fill_disk(monkeypatch, ben)
     for at in range(50):
         await send(ada, at)
-    assert UNCONFIRMED in (await ada.call("topic.leave"))["note"]
+    assert UNCONFIRMED in (await ada.call("topic.leave", discard=True))["note"]
 
 
 async def findings(device):
@@ -127,7 +127,7 @@ async def test_a_leave_warns_of_messages_under_a_former_key(town):
     await ada.laptop.join(topic="square", history={"forever": True}, max_message_bytes=1 << 18)
     assert ada.laptop.sidecar.node.context.secret.endpoint_id != old.endpoint_id
     assert await unsent(ada)
-    assert UNCONFIRMED in (await ada.call("topic.leave"))["note"]
+    assert UNCONFIRMED in (await ada.call("topic.leave", discard=True))["note"]
 
 
 @in_town
@@ -168,7 +168,7 @@ async def test_equal_fingerprints_do_not_hide_that_a_keeper_rolls(town, monkeypa
     keeper = await keeper_of(town, ada, forever=True, max_bytes=store_of(ada).size_bytes + 100)
     assert store_of(keeper).totals.count == 80
     assert await unsent(ada, 3_000)
-    assert UNCONFIRMED in (await ada.call("topic.leave"))["note"]
+    assert UNCONFIRMED in (await ada.call("topic.leave", discard=True))["note"]
 
 
 @in_town
@@ -208,7 +208,7 @@ async def test_a_leave_waits_for_a_retraction_of_another_devices_message(town, m
     await sleep(5)
     fill_disk(monkeypatch, ben)
     await ada.call("topic.retract", message_id=name)
-    assert UNCONFIRMED in (await ada.call("topic.leave"))["note"]
+    assert UNCONFIRMED in (await ada.call("topic.leave", discard=True))["note"]
 
 
 @in_town

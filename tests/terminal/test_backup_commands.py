@@ -29,7 +29,9 @@ async def test_a_served_keeper_is_backed_up_with_a_typed_password_and_serves_aga
                 await groups.bring(ada, topic, ben)
                 await ben.wait("topic.neighbor_up", endpoint_id=keeper.line["endpoint_id"])
             await groups.put(ada, topic, rose=b"red")
-            assert "confirmed" not in (await ada.call("topic.leave", topic_id=topic)).get("note", "")
+            assert "confirmed" not in (await ada.call("topic.leave", topic_id=topic, discard=True)).get(
+                "note", ""
+            )
             with terminal("backup", "--data-dir", old, "--ask-password", backup) as screen:
                 for prompt in ("password: ", "once more: "):
                     screen.until(prompt)

@@ -149,10 +149,21 @@ def test_a_doubt_is_settled_the_key_exported_and_the_last_admin_asked(tmp_path, 
             with terminal("chat", "family", "--group", *as_ann) as ann:
                 ann.until("is in doubt")
                 ask(ann, f"/confirm {cem_id[:10]}", "has joined the group")
-                ask(ann, "/export", f"keep this key secret{INVITATION}")
                 ask(ann, f"/unlink {ann_id[:10]}", "last admin")
                 assert "you were removed" not in ann.seen
+                ask(ann, "/export", f"keep this key secret{INVITATION}")
                 ask(ann, f"/unlink {ann_id[:10]}", "you were removed")
+
+
+def test_removing_oneself_says_what_would_be_lost_and_must_be_typed_again(tmp_path, monkeypatch):
+    with hosting(tmp_path, monkeypatch) as (host, own_id):
+        topic = host.call("group.create", name="notes")["topic_id"]
+        host.call("topic.publish", topic_id=topic, payload_b64="aGk=", if_isolated="queue")
+    with terminal("chat", "notes", "--group", "--data-dir", str(tmp_path)) as ann:
+        ask(ann, "/people", own_id[:6])
+        ask(ann, f"/unlink {own_id[:10]}", "(?s)you have not left.*you wrote.*could read.*again")
+        assert "you were removed" not in ann.seen
+        ask(ann, f"/unlink {own_id[:10]}", "you were removed")
 
 
 def test_private_messages_are_shown_and_marked(tmp_path, monkeypatch):
