@@ -128,7 +128,7 @@ async def test_who_gets_what_of_a_private_room(town):
     as_keeper = (await ada.call("topic.invite", role="keeper"))["invitation"]
     await ada.call("topic.leave", forget=False)
     assert await offer.taken_by(sam) == {"file"}
-    await ada.call("topic.leave")
+    await ada.call("topic.leave", discard=True)
     assert await sam.blob(offer.file) == UNAVAILABLE
     await ada.laptop.join(invitation=as_keeper, presence=None)
     assert await sam.blob(offer.file) == await sam.sealed(offer.name) == UNAVAILABLE

@@ -88,6 +88,7 @@ async def test_a_member_leaves_offline_exactly_if_its_writes_are_sent(town, what
 async def room_of_two(town):
     ada, ben, options = await start(town), await start(town), {"history": {"forever": True}, "state": {}}
     for one in (ada, ben):
+        options["bootstrap"] = [ada.laptop.id] if one is ben else []
         joined = await one.laptop.call("topic.join", topic="square", password="a long secret", **options)
         one.topic_id = joined["topic_id"]
     await sleep(60)

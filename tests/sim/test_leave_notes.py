@@ -21,6 +21,8 @@ async def codes(device, **params):
 
 def traces(laptop):
     files = {one.name: one.read_bytes() for one in laptop._profile.rglob("*") if one.is_file()}
+    # Reading a database makes SQLite's shared memory, and an empty log.
+    files = {name: data for name, data in files.items() if data and not name.endswith("-shm")}
     return files, len(laptop.events), dict(laptop.router.bytes)
 
 

@@ -83,7 +83,7 @@ async def test_the_comparisons_of_a_node_share_their_memory_and_give_it_back(tow
 
     await write_offline(ben, 100)
     await began.next()
-    await ben.call("topic.leave")
+    await ben.call("topic.leave", discard=True)
     assert [one.compared_entries for one in contexts] == [0] * len(contexts)
 
 
