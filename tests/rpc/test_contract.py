@@ -324,7 +324,7 @@ def test_a_host_hears_that_a_cursor_has_caught_up(host: Host) -> None:
 
 
 def test_a_leave_that_would_erase_the_only_copy_needs_discard(host: Host) -> None:
-    topic = {"topic_id": host.result("topic.join", topic="diary", history={})["topic_id"]}
+    topic = {"topic_id": host.result("topic.join", topic="diary", mode="signed", history={})["topic_id"]}
     host.result("topic.publish", **topic, payload_b64="aGk=", if_isolated="queue")
     refusal = host.call("topic.leave", **topic)["error"]
     assert (refusal["code"], refusal["data"]["details"]) == (1307, {"reasons": ["unsent"]})

@@ -125,7 +125,8 @@ async def test_what_the_old_device_wrote_after_the_backup_counts_once_it_is_fetc
     assert not await unsent(ada, 5_000)
     await restored(town, ada, path)
     await sleep(10)
-    await ben.laptop.quit()
+    await ben.call("topic.leave")
+    await sleep(10)
     await rotated(town, ada)
     assert await warns(ada)
 
