@@ -125,10 +125,14 @@ async def test_what_the_old_device_wrote_after_the_backup_counts_once_it_is_fetc
     assert not await unsent(ada, 5_000)
     await restored(town, ada, path)
     await sleep(10)
-    await ben.call("topic.leave")
-    await sleep(10)
+    await ben.laptop.quit()
     await rotated(town, ada)
-    assert await warns(ada)
+    node = ada.laptop.sidecar.node
+    copies = node.history.open if what == "message" else node.shared_states.open
+    with ada.laptop._running():
+        own, _ = copies[bytes.fromhex(ada.topic_id)].own_rows(0, 10)
+    assert len(own) == 1
+    assert not await warns(ada)  # Ben has shown it.
 
 
 @in_town
