@@ -69,6 +69,7 @@ async def test_a_removed_member_neither_reads_nor_writes_through_the_keeper(tmp_
                 for host in (ben, eve):
                     await pause(host, topic)
             assert await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id) == {
+                "reasons": [],
                 "note": None,
                 "notes": [],
             }

@@ -186,7 +186,7 @@ async def test_a_thousand_topics_are_served_and_one_more_is_not(line, tmp_path):
                 assert len(served["topic_ids"]) == 1_000
                 await a.wait("topic.neighbor_up", topic_id=topic)
                 await hand_over(a, topic, PLAINTEXT)
-                await a.call("topic.leave", topic_id=topic)
+                await a.call("topic.leave", topic_id=topic, discard=True)
                 await join(b, key_hex=key, history={}, bootstrap=[served["ticket"]])
                 assert await fetched(b, topic, 1) == [PLAINTEXT]
     assert "line 1001: the limit of 1000 topics is reached" in (tmp_path / "stderr").read_text()

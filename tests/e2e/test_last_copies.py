@@ -86,6 +86,6 @@ async def test_the_trash_gives_way_only_to_a_file_that_then_fits_also_after_leav
             await ada.call("topic.retract", topic_id=topic, message_id=file["message_id"])
         await trashes(ben, 8_000)
         await gives_way_to(5_000, 8_000, 4_000)
-        await ben.call("topic.leave", topic_id=topic)
+        await ben.call("topic.leave", topic_id=topic, discard=True)
     async with node(**profile) as ben:
         await gives_way_to(12_000, 4_000, 0)

@@ -169,7 +169,7 @@ async def test_retracting_erases_it_on_both_sides_also_on_a_device_that_was_off(
             assert len(plain_in(tmp_path, twice)) == 2
             assert [(await host.call("blob.usage"))["trash_bytes"] for host in (ada, ben)] == [0, 0]
             assert not (await ben.call("blob.clear", trash=True))["removed"]
-            await ben.call("topic.leave", topic_id=topic)
+            await ben.call("topic.leave", topic_id=topic, discard=True)
             assert not plain_in(tmp_path / "ben", twice)
 
 

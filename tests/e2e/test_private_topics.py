@@ -228,7 +228,7 @@ async def test_the_profile_keeps_the_key_but_no_password_or_plaintext(tmp_path):
     assert holds(tmp_path, key) == [saved.name]
     async with node(data_dir=str(tmp_path)) as again:
         assert await history(again, topic) == [PLAINTEXT]
-        await again.call("topic.leave", topic_id=topic)
+        await again.call("topic.leave", topic_id=topic, discard=True)
         await again.call("shutdown")
     assert holds(tmp_path, key) == []
     assert not list(tmp_path.glob("history-*"))

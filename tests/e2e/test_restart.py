@@ -166,7 +166,7 @@ async def test_a_key_is_erased_before_the_answer(tmp_path, case):
         if case in ("forgotten", "both"):
             await join(ada, key_hex=KEY.hex(), remember=False)
         else:
-            await ada.call("topic.leave", topic_id=topic)
+            await ada.call("topic.leave", topic_id=topic, discard=True)
     texts = [path.read_bytes().replace(b"\0", b"").decode("latin-1") for path in tmp_path.glob("*.json*")]
     assert not any(KEY.hex()[at : at + 16] in text for text in texts for at in range(49))
     assert sum(other.hex() in text for text in texts) == (3 if case == "beside a backup" else 1)
