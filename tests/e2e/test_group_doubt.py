@@ -229,7 +229,7 @@ async def test_who_has_left_comes_back_by_the_standing_invitation():
             if way == "by removing itself":
                 await remove(ben, topic, ben)
             else:
-                await ben.call("topic.leave", topic_id=topic)
+                await ben.call("topic.leave", topic_id=topic, discard=True)
             if way != "offline":
                 await lists(ada, topic, {ada: "owner"})
             seen = await enter(ben, invitation)

@@ -202,15 +202,19 @@ class Leaving:
 
         entry = self._autosave.topics.entries.get(topic_id.hex()) if self._autosave else None
         stored = await read_stored(self._groups, profile, trace, entry.keys if entry else None)
-        group, is_exported = stored.group and stored.group.group, bool(entry and entry.owner_key_exported)
+        group, is_exported = (
+            stored.group.group if stored.group else None,
+            bool(entry and entry.owner_key_exported),
+        )
         is_key_elsewhere = is_exported or await self._is_key_in_account(group)
         lost = _all_losses(group, (), stored.has_unsent, stored.has_content, is_key_elsewhere)
-        return Outcome(lost, not stored.has_unsent, stored.group and Leave(stored.group, stored.group.group))
+        departure = Leave(stored.group, stored.group.group) if stored.group else None
+        return Outcome(lost, not stored.has_unsent, departure)
 
     async def _is_key_elsewhere(self, topic: Topic) -> bool:
         membership = self._groups.open.get(topic.topic_id)
         return topic.settings.owner_key_exported or await self._is_key_in_account(
-            membership and membership.group
+            membership.group if membership else None
         )
 
     async def _is_key_in_account(self, group: Group | None) -> bool:

@@ -14,13 +14,13 @@ from kukuri_sidecar.node.groups.unjoined import Unjoined, read_unjoined
 from kukuri_sidecar.node.history import files, ledger
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.replication.holders import Holders
-from kukuri_sidecar.node.replication.saver import DAMAGED_SUFFIX
 from kukuri_sidecar.node.replication.unsent import STEP_ROWS, OwnRows
 from kukuri_sidecar.node.shared_state import merge
 from kukuri_sidecar.node.shared_state.files import file_name as state_name
 from kukuri_sidecar.node.shared_state.layouts import Layouts
 from kukuri_sidecar.node.shared_state.store import StateStore
 from kukuri_sidecar.node.storage.database import Database
+from kukuri_sidecar.node.storage.names import DAMAGED_SUFFIX
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.traces import Trace
 from kukuri_sidecar.proto.group.access import GroupAccess
