@@ -2,7 +2,8 @@
 import { Backlog } from "./backlog.mjs";
 import { Checks } from "./checks.mjs";
 import { checkedName, NAME_KEY, nameEntry, nameIn } from "./lasting_names.mjs";
-import { notesIn } from "./notes.mjs";
+import { notesIn, previewIn } from "./notes.mjs";
+import { checkOptions } from "./options.mjs";
 import { State } from "./state.mjs";
 import { warnOfNotes } from "./warnings.mjs";
 
@@ -134,7 +135,7 @@ export class Account {
 
   /** @param {{ privateMessages?: boolean, name?: string, withNotes?: boolean }} options */
   async create(options = {}) {
-    requireOptions("account.create", options, ["privateMessages", "name", "withNotes"]);
+    checkOptions("account.create", options, ["privateMessages", "name", "withNotes"]);
     const told = await this.#change("create", { private_messages: options.privateMessages, name: options.name });
     if (options.withNotes) return { recovery: told.recovery, ...notesIn(told) };
     warnOfNotes(notesIn(told));
@@ -152,19 +153,19 @@ export class Account {
 
   /** @param {{ role?: "device" | "keeper", name?: string }} options */
   async link(options = {}) {
-    requireOptions("account.link", options, ["role", "name"]);
+    checkOptions("account.link", options, ["role", "name"]);
     return (await this.#change("link", options)).link;
   }
 
   /** @param {string} secret @param {{ peers?: string[], privateMessages?: boolean, name?: string }} options */
   async join(secret, options = {}) {
-    requireOptions("account.join", options, ["peers", "privateMessages", "name"]);
+    checkOptions("account.join", options, ["peers", "privateMessages", "name"]);
     await this.#change("join", { secret, bootstrap: options.peers, private_messages: options.privateMessages, name: options.name });
   }
 
   /** @param {string} id @param {{ onProgress?: (progress: FetchProgress) => void, signal?: AbortSignal }} options */
   async fetch(id, options = {}) {
-    requireOptions("account.fetch", options, ["onProgress", "signal"]);
+    checkOptions("account.fetch", options, ["onProgress", "signal"]);
     const { onProgress, signal } = options;
     /** @param {import("./schema.d.cts").AccountFetchingEvent} event */
     const hear = ({ endpoint_id, rooms_done: roomsDone, rooms, files_done: filesDone, files }) => {
@@ -180,14 +181,16 @@ export class Account {
     }
   }
 
-  /** @param {string} id */
-  async remove(id) {
-    return await this.#change("remove", { endpoint_id: id });
+  /** @param {string} id @param {{ discard?: boolean }} options */
+  async remove(id, options = {}) {
+    checkOptions("account.remove", options, ["discard"]);
+    return await this.#change("remove", { endpoint_id: id, discard: options.discard });
   }
 
   /** @param {string} id */
   async previewRemove(id) {
-    return await this.#preview("remove", { endpoint_id: id });
+    const told = await this.#preview("remove", { endpoint_id: id });
+    return { ...told, ...previewIn(told) };
   }
 
   /** @param {string} id */
@@ -200,14 +203,16 @@ export class Account {
     await this.#change("add", { endpoint_id: id });
   }
 
-  async leave() {
-    const left = notesIn(await this.#change("leave", {}));
+  /** @param {{ discard?: boolean }} options */
+  async leave(options = {}) {
+    checkOptions("account.leave", options, ["discard"]);
+    const left = notesIn(await this.#change("leave", { discard: options.discard }));
     warnOfNotes(left);
     return left;
   }
 
   async previewLeave() {
-    return notesIn(await this.#preview("leave", {}));
+    return previewIn(await this.#preview("leave", {}));
   }
 
   /** @param {string | null} typed */
@@ -235,9 +240,4 @@ export class Account {
   #call(verb, params) {
     return this.#node.call(`account.${verb}`, params);
   }
-}
-
-/** A misspelt option would hand over private messages, or make a keeper a device. @param {string} what @param {object} options @param {string[]} names */
-function requireOptions(what, options, names) {
-  if (typeof options !== "object" || Object.keys(options).some((name) => !names.includes(name))) throw new TypeError(`the options of ${what} are { ${names.join(", ")} }`);
 }

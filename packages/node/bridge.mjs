@@ -3,6 +3,7 @@ import { randomBytes, timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:http";
 
+import { checkOptions } from "./options.mjs";
 import { Session } from "./page/bridge_session.mjs";
 import { Permissions } from "./page/permissions.mjs";
 import { openPort } from "./ports.mjs";
@@ -69,7 +70,9 @@ function describe({ name, message, kind = KINDS[name], retryable = kind === "sid
 }
 
 /** @type {typeof import("./bridge.d.mts").listen} */
-export async function listen(node, { origins, ...options }) {
+export async function listen(node, given) {
+  checkOptions("listen", given, ["origins", "permissions", "allowPath"]);
+  const { origins, ...options } = given;
   if (!Array.isArray(origins) && typeof origins !== "function") throw new TypeError('listen needs the origins of its pages: { origins: ["http://localhost:5173"] }');
   const permissions = new Permissions(options);
   const token = Buffer.from(randomBytes(32).toString("hex"));

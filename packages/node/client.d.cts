@@ -165,7 +165,7 @@ export declare class KeptSidecar {
 }
 
 /**
- * One sidecar process, with its JSON-RPC methods and events as they are. An unknown option is a `KukuriWarning`.
+ * One sidecar process, with its JSON-RPC methods and events as they are. An unknown option is a `TypeError`.
  * @group Without rooms
  */
 export declare class Sidecar {

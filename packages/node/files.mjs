@@ -1,4 +1,5 @@
 /** The calls behind a room's files. */
+import { isTable, requireJson } from "./payload.mjs";
 import { warn } from "./warnings.mjs";
 
 /** Returns the params of `topic.join` for the option `mirror`. */
@@ -8,6 +9,12 @@ export function mirrorParams(option) {
   const { maxBytes, ...others } = option;
   if (typeof option !== "object" || Object.keys(others).length > 0) throw new TypeError("mirror must be true, false or { maxBytes }");
   return { mirror: maxBytes === undefined ? {} : { max_bytes: maxBytes } };
+}
+
+/** Checks the other fields of a file's message, so that no file is added in vain. */
+export function requireFields(fields) {
+  requireJson(fields, "fields");
+  if (fields && !isTable(fields)) throw new TypeError("fields must be an object");
 }
 
 /** Adds a copy of the file if the store has room for one, and otherwise the file where it lies, unless `isRequired`. */

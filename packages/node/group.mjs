@@ -1,6 +1,7 @@
 /** Who is in a room that is a group, and the calls that change that. The rules are the sidecar's (docs/reference/groups.md). */
-import { notesIn } from "./notes.mjs";
-import { checkOptions, warnOfNotes } from "./warnings.mjs";
+import { notesIn, previewIn } from "./notes.mjs";
+import { checkOptions } from "./options.mjs";
+import { warnOfNotes } from "./warnings.mjs";
 
 export const GROUP_TYPES = ["group.*"];
 const LONGEST_WAIT_MS = 300_000;
@@ -11,11 +12,10 @@ const NOT_APPROVED = { ...NOT_ADMITTED, message: "no admin has approved this dev
 /** Objects of other rooms have no `person`, so they stay equal to those that programs have stored. */
 export const personOf = ({ person }) => (person ? { person } : {});
 
-/** A misspelt `deviceOnly` would remove the whole person, and a misspelt `hideMessages` would hide nothing. */
 function removalOf(what, id, options = {}) {
-  const { deviceOnly = false, hideMessages = false, ...others } = options;
-  if (typeof options !== "object" || Object.keys(others).length > 0) throw new TypeError(`${what} takes an id and { deviceOnly } or { hideMessages }`);
-  return { endpoint_id: id, device_only: deviceOnly, ...(hideMessages && { hide_messages: hideMessages }) };
+  checkOptions(what, options, ["deviceOnly", "hideMessages", "discard"]);
+  const { deviceOnly = false, hideMessages = false, discard } = options;
+  return { endpoint_id: id, device_only: deviceOnly, discard, ...(hideMessages && { hide_messages: hideMessages }) };
 }
 
 /** Returns what `group.members` has told, with the lists in the client's spelling. */
@@ -92,7 +92,7 @@ export class Group {
   }
 
   async invite(options = {}, more = {}) {
-    checkOptions("invite", options, ["role", "uses", "expires", "approval", "withNotes"]);
+    if (typeof options !== "string") checkOptions("invite", options, ["role", "uses", "expires", "approval", "withNotes"]);
     const { role = "member", uses, expires, approval } = typeof options === "string" ? { role: options } : options;
     // JSON turns these into null, which would silently be the default.
     if ([uses, expires].some((one) => one != null && !Number.isFinite(one))) throw new TypeError("`uses` and `expires` must be finite numbers");
@@ -130,7 +130,7 @@ export class Group {
   }
 
   async previewRemove(id, options) {
-    return await this.#preview("group.remove", removalOf("previewRemove", id, options));
+    return previewIn(await this.#preview("group.remove", removalOf("previewRemove", id, options)));
   }
 
   unhide(id) {

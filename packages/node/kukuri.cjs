@@ -83,8 +83,6 @@ async function closeAndWarn(kept) {
 
 /** Even `undefined` is refused, as a keychain that has returned nothing must not lead to a plain profile. */
 function sealing(options) {
-  const misspelt = Object.keys(options).find((name) => name !== "storageKey" && /^storage_?key/i.test(name));
-  if (misspelt) throw new TypeError(`storageKey seals the profile, and ${misspelt} would leave it plain`);
   if (!("storageKey" in options)) return {};
   const key = options.storageKey;
   if (!key) throw new TypeError("storageKey is empty: leave it out for a profile that is not sealed");

@@ -1,6 +1,6 @@
 /** The warnings in a call's result (docs/reference/notes.md). */
 
-/** @import { Note } from "./rooms.d.cts" */
+/** @import { Note, Preview } from "./rooms.d.cts" */
 
 /**
  * Returns `note` and `notes`, which some results leave out when they have none.
@@ -8,6 +8,11 @@
  */
 export function notesIn(result) {
   return { note: result?.note ?? null, notes: result?.notes ?? [] };
+}
+
+/** Returns what a dry run has told. @param {Partial<Preview> | undefined} result @returns {Preview} */
+export function previewIn(result) {
+  return { ...notesIn(result), reasons: result?.reasons ?? [] };
 }
 
 /** Returns `note` and `notes` without one that no longer holds. @param {{ note: string | null, notes: Note[] }} told @param {string} code */

@@ -1,7 +1,7 @@
 /** One loop over the new, unread messages of all open rooms. It merges filtered loops of each (docs/guides/notifications.md). */
+import { checkOptions } from "./options.mjs";
 import { filtersOf, paramsOf, requireWellFormed } from "./queries.mjs";
 import { iterate, Reader } from "./reader.mjs";
-import { checkOptions } from "./warnings.mjs";
 
 /** @import { NotificationOptions, Room, RoomMessage } from "./rooms.d.cts" */
 /** @typedef {{ room: Room, hasHistory: boolean, error?: unknown, inside: { loops: import("./loops.mjs").Loops } }} Joined */

@@ -1,11 +1,10 @@
 /** What rooms put into a message (docs/reference/topics.md): JSON in UTF-8, or a zero byte and then any bytes. */
-import { warnOnce } from "./warnings.mjs";
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 const CHUNK = 8192; // `fromCharCode` takes a limited number of arguments
 const REMEDIES = { Map: "use Object.fromEntries", Set: "use an array", Promise: "await it", Blob: "use room.add", File: "use room.add" };
 
-/** `what` names the value in a warning. */
+/** `what` names the value in an error. */
 export function encode(data, what = "the data") {
   const bytes = bytesOf(data);
   if (bytes) {
@@ -13,40 +12,39 @@ export function encode(data, what = "the data") {
     marked.set(bytes, 1);
     return marked;
   }
-  let isLossy = false;
-  const json = JSON.stringify(data, function (key, value) {
-    isLossy ||= lossOf(this, key, value) !== null;
-    if (bytesOf(this[key])) throw new TypeError(`"${key}" holds bytes, which JSON cannot: send them alone, or share them`);
-    return value;
-  });
+  const json = requireJson(data, what);
   if (json === undefined) throw new TypeError(`cannot send ${typeof data}: send text, a JSON value or bytes`);
-  if (isLossy) warnOfLosses(data, what);
   return new TextEncoder().encode(json);
 }
 
-/** Names each place of `data` that JSON cannot hold. It does not throw, as programs that pass such values have always run. */
-export function warnOfLosses(data, what) {
-  const [paths, losses] = [new Map(), new Set()];
-  JSON.stringify(data, function (key, value) {
-    const path = paths.has(this) ? `${paths.get(this)}${Array.isArray(this) ? `[${key}]` : `.${key}`}` : "";
-    if (typeof value === "object") paths.set(value, path);
+/** Returns `data` as JSON, or throws a TypeError with the first place that JSON cannot hold. */
+export function requireJson(data, what) {
+  const open = []; // The objects around the present value, each followed by its own key.
+  return JSON.stringify(data, function (key, value) {
+    while (open.length > 0 && open.at(-2) !== this) open.length -= 2;
     const loss = lossOf(this, key, value);
-    if (loss && !losses.has(loss)) {
-      const text = `${what} ${path ? `has at ${path}` : "is"} ${loss}`;
-      warnOnce(text, `${what.replace(/".*/s, "")} ${path.replace(/\d+/g, "")} ${loss}`); // One mistake under many keys is one warning.
-      losses.add(loss);
-    }
+    if (loss) throw new TypeError(`${what} ${open.length > 0 ? `has at ${pathOf([...open, value, key])}` : "is"} ${loss}`);
+    if (typeof value === "object" && value !== null) open.push(value, key);
     return value;
   });
+}
+
+function pathOf(open) {
+  let path = "";
+  for (let at = 3; at < open.length; at += 2) path += Array.isArray(open[at - 3]) ? `[${open[at]}]` : `.${open[at]}`;
+  return path;
 }
 
 /** Says what JSON loses of `holder[key]`, whose `toJSON` has given `value`; null if nothing. */
 function lossOf(holder, key, value) {
+  if (typeof value === "string" || typeof value === "boolean") return null;
+  if (typeof value === "bigint") return "a BigInt, which JSON cannot hold: use text";
   if (typeof value === "number") return Number.isFinite(value) ? null : `${value}, which JSON turns into null`;
   if (typeof value === "function" || typeof value === "symbol") return `a ${typeof value}, which JSON leaves out`;
   if (value === undefined) return Array.isArray(holder) ? "undefined, which JSON turns into null" : null;
   if (value === null) return typeOf(holder[key]) === "Date" ? "an invalid Date, which JSON turns into null" : null;
-  if (typeof value !== "object" || Array.isArray(value)) return null;
+  if (bytesOf(holder[key])) return "bytes, which JSON cannot hold: send them alone, or share them";
+  if (Array.isArray(value)) return null;
   const type = typeOf(value);
   if (["Object", "String", "Number", "Boolean"].includes(type)) return null;
   return `${/^[AEIO]/.test(type) ? "an" : "a"} ${type}, whose content JSON loses: ${REMEDIES[type] ?? "use plain objects and arrays"}`;

@@ -1,10 +1,11 @@
 /** Turns the options of `history`, `messages` and `count` into calls. Only the sidecar decides what matches. */
-import { isTable } from "./payload.mjs";
-import { checkOptions } from "./warnings.mjs";
+import { checkOptions } from "./options.mjs";
+import { isTable, requireJson } from "./payload.mjs";
 
 /** @import { CountOptions, HistoryOptions, HistoryPage, MessageFilters } from "./rooms.d.cts" */
 
-const FILTERS = ["where", "search", "searchFields", "withPerson", "from", "notFrom", "muted", "folded", "unread"];
+export const FILTERS = ["where", "search", "searchFields", "withPerson", "from", "notFrom", "muted", "folded", "unread"];
+export const COUNT_OPTIONS = ["read", "othersOnly", "by"];
 export const SCAN_MS = 600_000; // A scan of a full history can outlast the usual time-out.
 export const MAX_VALUES = 256; // as many as `where` takes for one field
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
@@ -58,20 +59,22 @@ export function filtersOf(what, options, others) {
   return filters;
 }
 
-/** @param {string} what @param {CountOptions & { by?: string }} options @returns {CountOptions & { by?: string }} */
-export function countOptionsOf(what, options) {
-  const filters = filtersOf(what, options, ["read", "othersOnly", "by"]);
+/** @param {string} what @param {CountOptions & { by?: string }} options @param {string[]} others @returns {CountOptions & { by?: string }} */
+export function countOptionsOf(what, options, others = []) {
+  const filters = filtersOf(what, options, [...others, ...COUNT_OPTIONS]);
   const { read, othersOnly, by } = options;
   if (by !== undefined && (typeof by !== "string" || !Object.hasOwn(filters.where ?? {}, by) || isTable(filters.where?.[by]))) {
     throw new TypeError('by must name a field whose values `where` lists, as in { where: { channel: ["dogs", "cats"] }, by: "channel" }');
   }
+  requireJson(read, "read");
   return { ...filters, ...(read && { read: Object.fromEntries(sorted("read", read)) }), ...(othersOnly && { othersOnly }), ...(by !== undefined && { by }) };
 }
 
-/** Returns the options of `count` for a badge. @param {string} what @param {string} mark @param {MessageFilters} options */
-export function unreadOptionsOf(what, mark, options) {
+/** Returns the options of `count` for a badge. @param {string} what @param {string} mark @param {MessageFilters} options @param {string[]} others */
+export function unreadOptionsOf(what, mark, options, others = []) {
   if (typeof mark !== "string") throw new TypeError(`${what} takes the name of a mark, such as "" or a channel's, and then the filters`);
-  return filtersOf(what, { folded: true, ...options, unread: mark }, []);
+  checkOptions(what, options, [...others, ...FILTERS]);
+  return filtersOf(what, { folded: true, ...options, unread: mark }, others);
 }
 
 /** @param {string} mark @param {import("./rooms.d.cts").MarkOptions} options */

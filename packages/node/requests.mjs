@@ -1,6 +1,7 @@
 /** A room's requests and messages to one member. The rules are the sidecar's (docs/reference/requests.md). */
+import { checkOptions } from "./options.mjs";
 import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
-import { checkOptions, warn } from "./warnings.mjs";
+import { warn } from "./warnings.mjs";
 
 export const REQUEST_TYPES = ["topic.request", "topic.request_ended", "topic.direct"];
 const REQUEST_MS = 20_000;

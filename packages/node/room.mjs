@@ -1,19 +1,20 @@
 /** A signed topic with its members, messages and files. Types are in rooms.d.cts. */
 import { Backlog } from "./backlog.mjs";
 import { Checks } from "./checks.mjs";
-import { addCopy, forPerson, getFile, isUnsent, removeFile } from "./files.mjs";
+import { addCopy, forPerson, getFile, isUnsent, removeFile, requireFields } from "./files.mjs";
 import { Group, personOf } from "./group.mjs";
 import { FROM_NOW, NAMED, ON_EARLY, ON_INVALID, STORED, UNASKED, UNSENT } from "./inside.mjs";
 import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
 import { notesIn, withoutNote } from "./notes.mjs";
+import { checkOptions, refuseReceiver } from "./options.mjs";
 import { addBlob, blobOf, urlOf } from "./page/files.mjs";
-import { bytesOf, decode, encode, fromBase64, isBlob, isTable, toBase64, warnOfLosses } from "./payload.mjs";
+import { bytesOf, decode, encode, fromBase64, isBlob, isTable, requireJson, toBase64 } from "./payload.mjs";
 import { countOptionsOf, filtersOf, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
 import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { Untaken } from "./untaken.mjs";
-import { checkOptions, refuseReceiver, warn } from "./warnings.mjs";
+import { warn } from "./warnings.mjs";
 import { whileQueued, Writes } from "./writes.mjs";
 
 const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "marked", "state", "full", "unavailable", "people", "standing", "joinRequest", "late", "heard", "invalid", "name", "streamFailed", "end"];
@@ -221,7 +222,7 @@ export class Room {
   }
 
   async setMe(me) {
-    warnOfLosses(me, "me");
+    requireJson(me, "me");
     await this.#node.update({ presence: { state: me } });
   }
 
@@ -358,13 +359,13 @@ export class Room {
     }, options);
   }
 
-  async count({ signal, ...options } = {}) {
-    const [params, read] = [paramsOf(countOptionsOf("count", options)), (some) => this.#ask("topic.count", some, signal)];
+  async count(options = {}) {
+    const [params, read] = [paramsOf(countOptionsOf("count", options, ["signal"])), (some) => this.#ask("topic.count", some, options.signal)];
     return "by" in params ? await readCounts(read, params) : (await read(params)).count;
   }
 
-  async unread(mark = "", { signal, ...filters } = {}) {
-    return await this.count({ ...unreadOptionsOf("unread", mark, filters), signal });
+  async unread(mark = "", options = {}) {
+    return await this.count({ ...unreadOptionsOf("unread", mark, options, ["signal"]), signal: options?.signal });
   }
 
   async #ask(method, params, signal) {
@@ -413,10 +414,10 @@ export class Room {
   }
 
   async share(source, options = {}) {
-    // A string in place of the options has always been ignored, and is likelier a name than a person.
-    if (typeof options !== "string" || /^[0-9a-f]{64}$/i.test(options.trim())) refuseReceiver("share", options, "sharePrivate(person, file)", ["to"]);
+    refuseReceiver("share", options, "sharePrivate(person, file)", ["to"]);
     checkOptions("share", options, ["name", "fields", "copy", "withId", ...(isBlob(source) ? ["onProgress", "signal"] : [])]);
     const { name, fields, copy, onProgress, signal } = options;
+    requireFields(fields);
     const file = await this.add(source, isBlob(source) ? { name, onProgress, signal } : { name, copy });
     const { copied: _, ...sent } = file;
     const { id } = await this.send({ ...fields, file: sent });
@@ -427,6 +428,7 @@ export class Room {
     checkOptions("sharePrivate", options, ["name", "fields", "withId", ...(isBlob(source) ? ["onProgress", "signal"] : [])]);
     if (typeof person !== "string" || !person || source === undefined) throw new TypeError("sharePrivate takes a person's id, as in `room.people`, and then the file");
     const { name, fields, onProgress, signal } = options;
+    requireFields(fields);
     const file = await this.#add(forPerson(this.#node, person), source, { name, onProgress, signal, copy: false });
     try {
       const { id } = await this.sendPrivate(person, { ...fields, privateFile: file });
@@ -583,8 +585,9 @@ export class Room {
   }
 
   async leave(options = {}) {
-    checkOptions("leave", options, ["removeFiles"]);
-    return notesIn(await this.#end(true, options?.removeFiles));
+    checkOptions("leave", options, ["discard", "removeFiles"]);
+    await this.#settle();
+    return notesIn(await this.#node.leave(options ?? {}));
   }
 
   previewLeave() {
@@ -592,13 +595,13 @@ export class Room {
   }
 
   async [Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")]() {
-    await this.#end(false);
+    await this.#settle();
+    await this.#node.dispose();
   }
 
-  async #end(forget, removeFiles) {
+  async #settle() {
     await this.#backlog.drain();
     await this.#loops.settle();
-    return await this.#node.leave(forget, removeFiles);
   }
 
   async #hear(event) {

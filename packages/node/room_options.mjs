@@ -1,9 +1,10 @@
 /** The options of `join`, `create` and `remembered`, and the params that they become. */
 import { schemasOf } from "./checks.mjs";
 import { mirrorParams } from "./files.mjs";
-import { warnOfLosses } from "./payload.mjs";
+import { checkOptions } from "./options.mjs";
+import { requireJson } from "./payload.mjs";
 import { stateParams } from "./state.mjs";
-import { checkOptions, warnOnce } from "./warnings.mjs";
+import { warnOnce } from "./warnings.mjs";
 
 /** @import { CreateOptions, JoinOptions, Room } from "./rooms.d.cts" */
 /** @typedef {"join" | "create" | "remembered"} Call */
@@ -48,11 +49,9 @@ export const optionsOf = (call) => /** @type {(keyof Options)[]} */ (Object.keys
  */
 export function paramsOf(call, options) {
   const names = optionsOf(call);
-  const unknown = Object.keys(options).find((name) => !names.some((known) => known === name));
-  // Whoever misspells `password`, or gives it to a group, must not believe that it protects the room.
-  if (unknown && call !== "remembered") throw new TypeError(`${call} has no option "${unknown}": use ${names.join(", ")}`);
   checkOptions(call, options, names);
-  warnOfLosses(options.me, "me");
+  // JSON would turn a limit of Infinity into null, which is the default.
+  for (const name of names) if (OPTIONS[name].params) requireJson(options[name], name);
   const given = names.filter((name) => options[name] !== undefined);
   return Object.assign({ mode: "signed", presence: {} }, ...given.map((name) => OPTIONS[name].params?.(options[name])));
 }

@@ -1,4 +1,4 @@
-import type { AccountFetchResult, AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorKind, EventOf, EventsSubscribeParams, HistoryParams, ResultNote, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
+import type { AccountFetchResult, AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorDetails, ErrorKind, EventOf, EventsSubscribeParams, HistoryParams, ResultNote, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
 
 // As in `lib.esnext.disposable`, which a project without `await using` need not have.
 declare global {
@@ -147,6 +147,8 @@ export interface RemoveOptions {
   deviceOnly?: boolean;
   /** Also hides all that the person wrote, even if they have already gone. Not with `deviceOnly`. */
   hideMessages?: boolean;
+  /** Removes oneself even if that loses a last copy. */
+  discard?: boolean;
 }
 
 export interface InviteOptions {
@@ -683,7 +685,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** Removes a keeper, or a person by its id or that of a device; with `deviceOnly` that device alone. `note` is a warning in English. */
   remove(id: string, options?: RemoveOptions): Promise<Notes>;
   /** Returns the note that `remove` would give, and changes nothing. */
-  previewRemove(id: string, options?: RemoveOptions): Promise<Notes>;
+  previewRemove(id: string, options?: RemoveOptions): Promise<Preview>;
   /** Shows the messages and personal keys of one of `hidden` again. The person stays removed. */
   unhide(id: string): Promise<Notes>;
   /** Forbids a member to write, or with `false` allows it again. An old or modified app can still write. */
@@ -706,10 +708,10 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   previewSetRole(id: string, role: "admin" | "member"): Promise<Notes>;
   /** Returns a secret that never expires, with which `join` restores this person. `forget` also erases the key here: save it first. */
   exportKey(options?: { forget?: boolean }): Promise<string>;
-  /** Leaves for good and deletes the history; this device is then no longer a member of a group. To keep the history, close the node instead. `removeFiles` also frees the room's files in the store. */
-  leave(options?: { removeFiles?: boolean }): Promise<Noted>;
-  /** Returns the note that `leave` would give as far as it is known now, and changes nothing. */
-  previewLeave(): Promise<Notes>;
+  /** Leaves for good and deletes the history; this device is then no longer a member of a group. To keep the history, close the node instead. It fails with `last_copy`, and the room goes on, if that would lose something; `discard` insists. `removeFiles` also frees the room's files in the store. */
+  leave(options?: { discard?: boolean; removeFiles?: boolean }): Promise<Noted>;
+  /** Returns what `leave` would say as far as it is known now, and changes nothing. */
+  previewLeave(): Promise<Preview>;
   /** `await using` ends the iterators and deletes nothing. It pauses the topic until the next `join`, unless that is remembered or open in another window. */
   [Symbol.asyncDispose](): Promise<void>;
 }
@@ -762,6 +764,11 @@ export interface AccountRoomInfo {
 /** `note` is a warning in English. `void` lets programs go on passing the call where a `Promise<void>` is expected. */
 export type Noted = Notes & void;
 
+/** What a call would say. With any `reasons`, it would fail with `last_copy` unless `discard` is given. */
+export interface Preview extends Notes {
+  reasons: ErrorDetails["last_copy"]["reasons"];
+}
+
 export interface AccountInfo {
   /** Null without an account. */
   standing: AccountResult["standing"];
@@ -796,17 +803,17 @@ export interface Account<Value = any> {
   /** Fetches all that another device holds, before it is retired. It may then leave the groups in `fetched`. */
   fetch(deviceId: string, options?: { onProgress?: (progress: FetchProgress) => void; signal?: AbortSignal }): Promise<Omit<AccountFetchResult, "unreadable"> & { unreadable: UnreadableFile[] }>;
   /** Removes a device from the account and all its groups, for good. Show the user what it returns. */
-  remove(deviceId: string): Promise<AccountRemoveResult>;
+  remove(deviceId: string, options?: { discard?: boolean }): Promise<AccountRemoveResult>;
   /** Returns what `remove` would as far as it is known now, and changes nothing. */
-  previewRemove(deviceId: string): Promise<AccountRemoveResult>;
+  previewRemove(deviceId: string): Promise<AccountRemoveResult & Preview>;
   /** Shares a `local` group with the other devices, or enters an `offered` one. */
   addRoom(roomId: string): Promise<void>;
   /** Lets a `held` device get groups again. */
   release(deviceId: string): Promise<void>;
-  /** Leaves the account and keeps the groups. `note` is a warning in English. */
-  leave(): Promise<Notes>;
-  /** Returns the note that `leave` would give, and changes nothing. */
-  previewLeave(): Promise<Notes>;
+  /** Leaves the account and keeps the groups. It fails with `last_copy` if that would erase a last key; `discard` insists. `note` is a warning in English. */
+  leave(options?: { discard?: boolean }): Promise<Notes>;
+  /** Returns what `leave` would say, and changes nothing. */
+  previewLeave(): Promise<Preview>;
   /** Names the person in all groups with the option `names`, except where they have a different name. */
   setName(name: string | null): Promise<void>;
 }

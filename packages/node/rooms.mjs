@@ -4,13 +4,14 @@ import { Arrivals } from "./arrivals.mjs";
 import { SharedBound } from "./early.mjs";
 import { GROUP_TYPES } from "./group.mjs";
 import { Joins } from "./joins.mjs";
-import { notesIn } from "./notes.mjs";
+import { notesIn, previewIn } from "./notes.mjs";
 import { Notifications } from "./notifications.mjs";
+import { checkOptions } from "./options.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
 import { isLikelyMistake, joinParams, localOptions, paramsOf, warnIfPublic } from "./room_options.mjs";
 import { settingsOf } from "./settings.mjs";
-import { checkOptions, warn, warnOfNotes } from "./warnings.mjs";
+import { warn, warnOfNotes } from "./warnings.mjs";
 
 const TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch", "blob.*"];
 const HISTORY_TYPES = ["topic.entry", "topic.caught_up", "topic.synced", "topic.syncing", "topic.marked"];
@@ -32,7 +33,7 @@ export class Rooms {
   #host;
   #account;
   #arrivals;
-  #joined = new Map(); // topic id → { room, joins, notes, inside, streams, rejoin, isLost, isOwn, hasHistory }
+  #joined = new Map(); // topic id → { room, joins, notes, inside, streams, rejoin, leaving, isLost, isOwn, hasHistory }
   #earlyBound = new SharedBound();
   #notifications = new Set();
   #ended = null;
@@ -87,7 +88,7 @@ export class Rooms {
       const { topic_id } = await this.call("group.create", { name: this.#host.tidyName(name).name, keeper: options.keeper });
       return await this.#enter({ ...params, topic_id }, local).catch(async (error) => {
         // A refused option must not leave behind a group that nobody has seen. If this fails too, `remembered` has it.
-        if (!this.#host.isDeath(error) && !this.#joined.has(topic_id)) await this.call("topic.leave", { topic_id }).catch(() => {});
+        if (!this.#host.isDeath(error) && !this.#joined.has(topic_id)) await this.call("topic.leave", { topic_id, discard: true }).catch(() => {});
         throw error;
       });
     });
@@ -154,6 +155,7 @@ export class Rooms {
   }
 
   on(name, listener, options = {}) {
+    if (name === "account" || name === "offline") checkOptions(`on("${name}")`, options, []);
     if (name === "account") return this.#account.on(listener);
     if (name === "room") {
       const [params, local] = [paramsOf("remembered", options), localOptions(options)];
@@ -166,7 +168,7 @@ export class Rooms {
   }
 
   async backup(path, options = {}) {
-    // The sidecar refuses an unknown option, so a misspelt password cannot leave the backup unencrypted.
+    checkOptions("backup", options, ["password", "files", "overwrite"]);
     return await this.call("profile.backup", { ...options, path: this.#host.absolute(path) });
   }
 
@@ -423,51 +425,34 @@ export class Rooms {
         update: rejoin,
         streams: () => entry.streams,
         inTopic: async (method, params, options) => {
+          if (entry.leaving) await entry.leaving; // The leave would erase a write that got in beside it.
           requireJoined(); // By now the id may name another room, even a public one.
           if (entry.isLost) await rejoin(); // A new process may know the topic, but has no cursor for what we send.
           try {
             return await this.call(method, { topic_id, ...params }, options);
           } catch (error) {
+            await entry.leaving; // A store must hear of the room's end before a call that the leave has cut short.
             if (error.kind !== "unknown_topic") throw error;
             entry.inside.loops.release();
             await rejoin(); // The call has reached a new process before the room did.
             return await this.call(method, { topic_id, ...params }, options);
           }
         },
-        openTopic: () => (entry.isLost || this.#isClosed || this.#joined.get(topic_id) !== entry ? null : topic_id),
+        openTopic: () => (entry.isLost || entry.leaving || this.#isClosed || this.#joined.get(topic_id) !== entry ? null : topic_id),
         onProgress: (listener) => {
           this.#progress.add(listener);
           return () => this.#progress.delete(listener);
         },
         isJoined: () => !this.#isClosed && this.#joined.get(topic_id) === entry,
-        leave: (forget, removeFiles) =>
-          this.#inTurn(async () => {
-            if (forget && this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");
-            if (this.#joined.get(topic_id) !== entry) return;
-            this.#joined.delete(topic_id);
-            entry.error = new Error("this room was left");
-            entry.inside.loops.end();
-            entry.inside.requests.abortAll("left");
-            entry.streams?.end();
-            entry.inside.end();
-            await entry.streams?.free();
-            // `remembered` leaves out a paused topic.
-            const stays = !forget && (await this.call("topic.list", { topic_ids: [topic_id] })).topics[0]?.remember;
-            if (stays) return entry.inside.requests.close(topic_id);
-            const left = await (forget ? this.call("topic.leave", { topic_id, forget }) : this.#pause(entry)).catch((error) => {
-              if (error.kind !== "unknown_topic") throw error;
-            });
-            warnOfNotes(Object.assign(entry.room, notesIn(left)));
-            if (removeFiles) await this.call("blob.clear", { topic_id });
-            return left;
-          }),
+        leave: (options) => this.#inTurn(() => this.#leave(entry, options)),
+        dispose: () => this.#inTurn(() => this.#dispose(entry)),
         previewLeave: async () => {
           // The note counts the writes that are still on their way to the sidecar, as `leave` waits for them.
           await entry.inside.backlog.stored(BEFORE_PREVIEW_MS);
           requireJoined();
           // `inTopic` would join a topic again that another window has left.
-          const told = await this.call("topic.leave", { topic_id, dry_run: true }).catch((error) => (error.kind === "unknown_topic" ? null : Promise.reject(error)));
-          return notesIn(told);
+          const told = await this.call("topic.leave", { topic_id, dry_run: true }).catch(unlessUnknown);
+          return previewIn(told);
         },
       },
       joined,
@@ -487,11 +472,41 @@ export class Rooms {
     return new Streams({ room: entry.room, call: this.call, absolute, isDeath, run: runOf, inTurn: (work) => this.#inTurn(work), ready, tell: entry.inside.streamFailed });
   }
 
-  /** Pauses the topic unless another window has it open. */
-  async #pause({ room, inside }) {
-    const left = await this.call("topic.leave", { topic_id: room.id, forget: false, cursor_prefix: `${this.#host.name} ` });
-    if (left.state !== "paused") inside.requests.close(room.id);
+  /** The room ends only when the sidecar has agreed. Meanwhile its calls wait, so a failure leaves it as it was. */
+  async #leave(entry, { discard, removeFiles }) {
+    const topic_id = entry.room.id;
+    if (this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");
+    if (this.#joined.get(topic_id) !== entry) return;
+    const leaving = this.call("topic.leave", { topic_id, discard })
+      .catch(unlessUnknown)
+      .then((left) => this.#end(entry).then(() => left));
+    entry.leaving = leaving.catch(() => {}).then(() => (entry.leaving = null));
+    const left = await leaving;
+    warnOfNotes(Object.assign(entry.room, notesIn(left)));
+    if (removeFiles) await this.call("blob.clear", { topic_id });
     return left;
+  }
+
+  /** Ends the room, and pauses its topic unless another window has it open. */
+  async #dispose(entry) {
+    const topic_id = entry.room.id;
+    if (this.#joined.get(topic_id) !== entry) return;
+    await this.#end(entry);
+    // `remembered` leaves out a paused topic.
+    if ((await this.call("topic.list", { topic_ids: [topic_id] })).topics[0]?.remember) return entry.inside.requests.close(topic_id);
+    const left = await this.call("topic.leave", { topic_id, forget: false, cursor_prefix: `${this.#host.name} ` }).catch(unlessUnknown);
+    if (left && left.state !== "paused") entry.inside.requests.close(topic_id);
+    warnOfNotes(Object.assign(entry.room, notesIn(left)));
+  }
+
+  async #end(entry) {
+    if (!this.#joined.delete(entry.room.id)) return; // The node was closed meanwhile.
+    entry.error = new Error("this room was left");
+    entry.inside.loops.end();
+    entry.inside.requests.abortAll("left");
+    entry.streams?.end();
+    entry.inside.end();
+    await entry.streams?.free();
   }
 
   #recover(missed) {
@@ -538,6 +553,11 @@ export class Rooms {
     for (const { inside } of this.#joined.values()) inside.end(error);
     this.#joined.clear();
   }
+}
+
+/** Another window may have left the topic. */
+function unlessUnknown(error) {
+  if (error.kind !== "unknown_topic") throw error;
 }
 
 /** Gives the feed of `begun`, which `signal` ends. If the signal comes first, it rejects at once. */

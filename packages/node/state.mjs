@@ -3,9 +3,10 @@ import { copyOf } from "./copies.mjs";
 import { personOf } from "./group.mjs";
 import { FOLLOW, NAMED } from "./inside.mjs";
 import { isNameKey } from "./lasting_names.mjs";
-import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
+import { checkOptions } from "./options.mjs";
+import { decode, encode, fromBase64, isTable, toBase64 } from "./payload.mjs";
 import { iterate } from "./reader.mjs";
-import { checkOptions, warn } from "./warnings.mjs";
+import { warn } from "./warnings.mjs";
 import { prefixScope, Watch } from "./watch.mjs";
 import { Writes } from "./writes.mjs";
 
@@ -62,7 +63,7 @@ export class State {
   }
 
   async setMany(changes) {
-    if (typeof changes !== "object" || changes === null) throw new TypeError("setMany takes an object, a Map or pairs");
+    if (typeof changes !== "object" || !(isTable(changes) || changes?.[Symbol.iterator])) throw new TypeError("setMany takes an object, a Map or pairs");
     const pairs = Array.from(Symbol.iterator in changes ? changes : Object.entries(changes), (pair) => {
       if (!Array.isArray(pair) || pair.length !== 2) throw new TypeError("setMany takes pairs of a key and a value");
       return [checked(pair[0]), pair[1] === undefined ? DELETED : pair[1]];

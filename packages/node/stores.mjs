@@ -1,7 +1,8 @@
 /** What a room holds, as values that any UI framework can subscribe to. Types are in stores.d.mts. */
 import { NAMED, onInside, UNSENT } from "./inside.mjs";
-import { countOptionsOf, filtersOf, unreadOptionsOf } from "./queries.mjs";
-import { warnIfPublic } from "./room_options.mjs";
+import { checkOptions } from "./options.mjs";
+import { COUNT_OPTIONS, countOptionsOf, FILTERS, filtersOf, unreadOptionsOf } from "./queries.mjs";
+import { optionsOf, paramsOf, warnIfPublic } from "./room_options.mjs";
 import { createStore, patiently, pause, requireRoom, reuse, reuseItems, shared, storeOf } from "./stores/core.mjs";
 import { Counts } from "./stores/count.mjs";
 import { followEntries } from "./stores/entries.mjs";
@@ -18,6 +19,7 @@ export { markSeen } from "./stores/mark_seen.mjs";
 const SYNC_POLL_MS = 1000; // No event says that a room has stopped being in sync.
 /** @type {{ data: readonly any[] }} */
 const NO_ITEMS = { data: Object.freeze([]) };
+const WINDOW_OPTIONS = ["pageSize", "around"];
 const ACCOUNT_ACTIONS = ["create", "unlock", "lock", "link", "join", "fetch", "remove", "previewRemove", "addRoom", "release", "leave", "previewLeave", "setName"];
 /** By node, and by each promise of it. @type {WeakMap<object, FirstOptions>} */
 const roomOptions = new WeakMap();
@@ -26,7 +28,10 @@ const roomNumbers = new WeakMap();
 let lastNumber = 0;
 
 /** @type {typeof Api.roomsStore} */
-export function roomsStore(node, { invitationOnly, ...options } = {}) {
+export function roomsStore(node, wanted = {}) {
+  checkOptions("roomsStore", wanted, ["invitationOnly", ...optionsOf("remembered")]);
+  const { invitationOnly, ...options } = wanted;
+  paramsOf("remembered", options); // It throws here, where the app sees it, rather than in the store's first read.
   const given = new FirstOptions({ invitationOnly, ...options });
   const isReloading = roomOptions.get(node)?.reloadFor(given);
   const store = shared(node, "rooms", () => {
@@ -34,8 +39,12 @@ export function roomsStore(node, { invitationOnly, ...options } = {}) {
     let add = (/** @type {Room} */ room) => room;
     /** @type {Api.RoomsActions} */
     const actions = {
-      create: async (name) => (await node).create(name, options).then((room) => add(room)),
+      create: async (name, /** @type {unknown} */ more = undefined) => {
+        checkOptions("create of roomsStore", more, []);
+        return add(await (await node).create(name, options));
+      },
       join: async (which, more) => {
+        checkOptions("join", more, optionsOf("join"));
         /** @type {JoinOptions} */
         const all = { ...options, remember: true, ...more, invitationOnly: more?.invitationOnly ?? invitationOnly };
         const room = await (await node).join(which, all);
@@ -86,6 +95,7 @@ const hasSettings = ({ standing }) => standing === "active" || standing === "hel
 
 /** @type {typeof Api.settingsStore} */
 export function settingsStore(node, prefix = "") {
+  if (typeof prefix !== "string") throw new TypeError('the prefix is text, such as "muted/"');
   return shared(node, `settings ${prefix}`, () =>
     createStore(NO_ITEMS, async ({ get, set, fail, defer, signal }) => {
       const opened = await node;
@@ -127,8 +137,9 @@ export function roomStore(given) {
 /** @param {Api.MaybeRoom | readonly Api.MaybeRoom[]} which @param {Api.WindowOptions} options */
 export function messagesStore(which, options = {}) {
   const given = /** @type {Api.MaybeRoom | Room[]} */ (Array.isArray(which) && !which.every(Boolean) ? null : which);
+  checkOptions("messagesStore", options, [...WINDOW_OPTIONS, ...FILTERS]);
   // Without a room, the filters may still lack their values.
-  const filters = given ? filtersOf("messagesStore", options, ["pageSize", "around"]) : {};
+  const filters = given ? filtersOf("messagesStore", options, WINDOW_OPTIONS) : {};
   const { pageSize = 50, around = null } = options;
   if (!(pageSize >= 1) || Math.floor(pageSize) !== pageSize) throw new TypeError("pageSize is a whole number of messages, at least 1");
   const wanted = { ...filters, pageSize, around };
@@ -146,6 +157,7 @@ export function messagesStore(which, options = {}) {
 
 /** @param {Api.MaybeRoom} given @param {import("./stores/count.mjs").Options} options */
 export function countStore(given, options = {}) {
+  checkOptions("countStore", options, [...COUNT_OPTIONS, ...FILTERS]);
   const wanted = given ? countOptionsOf("countStore", options) : options.by === undefined ? {} : { by: "" };
   const data = wanted.by === undefined ? 0 : Counts.known(given, wanted, wanted.by);
   return storeOf(given, `count ${JSON.stringify(wanted)}`, { data }, (run, room) => Counts.follow(run, room, wanted));
@@ -153,6 +165,7 @@ export function countStore(given, options = {}) {
 
 /** @param {Api.MaybeRoom} given @param {Api.UnreadFilters} filters */
 export function unreadStore(given, mark = "", filters = {}) {
+  checkOptions("unreadStore", filters, FILTERS);
   return countStore(given, given ? unreadOptionsOf("unreadStore", mark, filters) : {});
 }
 

@@ -1,5 +1,6 @@
 /** A room's listeners and forwards. The rules are the sidecar's (docs/reference/streams.md). Pages never load this file. */
-import { checkOptions, warn } from "./warnings.mjs";
+import { checkOptions } from "./options.mjs";
+import { warn } from "./warnings.mjs";
 
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");
 

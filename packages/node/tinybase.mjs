@@ -1,6 +1,7 @@
 /** Keeps a TinyBase store in a room's state. Types are in tinybase.d.mts, and the rules in docs/reference/tables.md. */
 import { createStore } from "tinybase/store";
 
+import { checkOptions } from "./options.mjs";
 import { requireRoom } from "./stores/core.mjs";
 import { changesOf, homeOf, keyOf } from "./tables/format.mjs";
 import { hasKnownInternals, tapDeletions } from "./tables/internals.mjs";
@@ -8,7 +9,6 @@ import { Rows } from "./tables/rows.mjs";
 import { readTransaction } from "./tables/transaction.mjs";
 import { Undo } from "./tables/undo.mjs";
 import { View } from "./tables/view.mjs";
-import { checkOptions } from "./warnings.mjs";
 
 /** @import { Store } from "tinybase/store" */
 /** @import { Binding, BindOptions } from "./tinybase.d.mts" */
@@ -168,7 +168,9 @@ export async function bindStore(store, room, options = {}) {
     redo: () => revert("redo"),
     canUndo: () => !stop.signal.aborted && steps.canUndo(),
     canRedo: () => !stop.signal.aborted && steps.canRedo(),
-    sweep({ olderThanMs = SWEEP_AFTER_MS } = {}) {
+    sweep(how = {}) {
+      checkOptions("sweep", how, ["olderThanMs"]);
+      const { olderThanMs = SWEEP_AFTER_MS } = how;
       const homes = stop.signal.aborted ? [] : rows.leftovers(Date.now() - olderThanMs);
       return rows.commit(new Map(homes.map((home) => [home, new Map([[home, false]])]))).length;
     },

@@ -4,6 +4,8 @@ import { isAbsolute, relative, resolve, sep } from "node:path";
 import { listen } from "./bridge.mjs";
 import { Kukuri, TestNetwork } from "./client.mjs";
 import { inspect } from "./inspector/server.mjs";
+import { OPEN_OPTIONS } from "./kukuri.cjs";
+import { checkOptions } from "./options.mjs";
 import { failure, Permissions } from "./page/permissions.mjs";
 import { exposeSocket, serveChannel } from "./vite/channel.mjs";
 import { OwnPages } from "./vite/origins.mjs";
@@ -13,6 +15,7 @@ const PROFILE = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}_-]{0,23}$/u;
 
 /** @type {typeof import("./vite.d.mts").kukuri} */
 export function kukuri(given) {
+  checkOptions("the kukuri plugin", given, [...OPEN_OPTIONS, "permissions", "allowPath", "inspector"]);
   if (!given?.app) throw new TypeError('the kukuri plugin needs the name of your application: kukuri({ app: "garden" })');
   const { permissions, allowPath, inspector: isInspected = true, ...options } = given;
   /**

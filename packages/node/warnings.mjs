@@ -1,4 +1,4 @@
-/** Warnings of rooms, in Node and in a page. options.cjs is the same for the files that `require` loads. */
+/** Warnings of rooms, in Node and in a page. */
 export const MAX_WARNED = 256;
 const warned = new Set();
 
@@ -19,22 +19,4 @@ export function warnOnce(text, cause = text) {
   if (warned.has(cause) || warned.size >= MAX_WARNED) return;
   warned.add(cause);
   warn(text);
-}
-
-const RECEIVERS = ["person", "toPerson", "withPerson", "otherPerson", "to_person", "with_person", "private"];
-
-/** Throws if the options of a call that reaches everybody name one receiver. `advice` names the right call. */
-export function refuseReceiver(what, options, advice, others = []) {
-  const isId = typeof options === "string" || Array.isArray(options);
-  if (isId ? options.length > 0 : [...RECEIVERS, ...others].some((name) => options?.[name])) {
-    throw new TypeError(`${what} takes no person, and would go to everybody: use ${advice}`);
-  }
-}
-
-/** Names each unknown option once. It does not throw, as programs that pass one have always run. */
-export function checkOptions(what, options, names) {
-  for (const name of typeof options === "object" ? Object.keys(options ?? {}) : []) {
-    const text = `${what} has no option "${name}", and ignores it${names.length ? `: use ${names.join(", ")}` : ""}`;
-    if (!names.includes(name)) warnOnce(text);
-  }
 }

@@ -7,9 +7,9 @@
  */
 import { invoke } from "@tauri-apps/api/core";
 
+import { checkOptions } from "./options.mjs";
 import { pageClient } from "./page/client.mjs";
 import { socketLink, tauriLink } from "./page/port.mjs";
-import { checkOptions } from "./warnings.mjs";
 
 export { tidyName } from "./names.mjs";
 export { KukuriError } from "./page/client.mjs";
@@ -20,7 +20,6 @@ const client = pageClient(() => (socket ??= socketLink()) ?? tauriLink(invoke));
 
 export const { call, start, states, subscribe } = client;
 
-/** A mere warning would let the app believe that its profile is sealed. */
 function refuseKey(options) {
   if ("storageKey" in Object(options)) throw new TypeError("a page cannot set storageKey: use tauri_plugin_kukuri::sealed in Rust");
 }

@@ -1,8 +1,8 @@
 /** A page's calls, events and rooms, on the commands that both the Tauri plugin and the bridge take. */
 import { tidyName } from "../names.mjs";
+import { checkOptions } from "../options.mjs";
 import { eventFilter, Rooms } from "../rooms.mjs";
 import { refusalOf } from "../version.mjs";
-import { checkOptions } from "../warnings.mjs";
 import { beginFeed, pageFeeds } from "./feeds.mjs";
 
 /** The call failed. Switch on `kind`; `message` is for humans. */

@@ -2,6 +2,7 @@
 import { lstat, realpath } from "node:fs/promises";
 import { basename, dirname, isAbsolute, join } from "node:path";
 
+import { checkOptions } from "../options.mjs";
 import { SETS } from "./permission_sets.mjs";
 
 /** @typedef {(method: string, params: any) => Promise<any>} Call */
@@ -21,9 +22,9 @@ export class Permissions {
   #allowPath;
 
   /** @param {import("../bridge.d.mts").ServeOptions} options */
-  constructor({ permissions = ["default"], allowPath, ...others }) {
-    // Whoever passes `deny` must not believe that it protects anything.
-    for (const name of Object.keys(others)) throw new TypeError(`there is no option "${name}": use permissions or allowPath`);
+  constructor(options) {
+    checkOptions("serve", options, ["permissions", "allowPath"]);
+    const { permissions = ["default"], allowPath } = options;
     if (!Array.isArray(permissions) || permissions.some((one) => typeof one !== "string")) {
       throw new TypeError('permissions is a list of names, such as ["default", "talk"]');
     }

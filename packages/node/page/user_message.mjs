@@ -48,6 +48,13 @@ const BY_RULING = {
   admins_only: "Only admins can post in this group.",
   read_only: "An admin has turned off writing for you in this group.",
 };
+/** What a leave would lose. @type {Record<string, string>} */
+const BY_REASON = {
+  unsent: "Some of what you wrote has not reached anybody else yet, and would be lost.",
+  last_reader: "No other device can read this group, so its content would be lost.",
+  last_admin: "Nobody else could take your place in running this group.",
+};
+const LAST_COPY = "This device holds something that exists nowhere else, and would be lost.";
 /** The params that users type or paste. @type {Record<string, string>} */
 const BY_PATH = {
   greeting: "This greeting is too long.",
@@ -63,6 +70,7 @@ export function userMessage(error) {
   if (issues) return "This cannot be saved in its present form.";
   if (kind === "not_permitted" && details?.needs === "recovery") return "This needs the secret of your account.";
   if (kind === "not_permitted" && BY_RULING[details?.ruling]) return BY_RULING[details.ruling];
+  if (kind === "last_copy") return [...new Set(Array.from(details?.reasons ?? [], (reason) => BY_REASON[reason] ?? LAST_COPY))].join(" ") || LAST_COPY;
   // A plain Error is most likely the app's own, which is worded for its users.
   return BY_KIND[kind] ?? BY_PATH[details?.path] ?? ((!kind && name === "Error" && message) || UNEXPECTED);
 }

@@ -1,5 +1,7 @@
 /** Moves a read mark to the newest row that is on the screen. */
 import { ON_INVALID } from "../inside.mjs";
+import { checkOptions } from "../options.mjs";
+import { FILTERS } from "../queries.mjs";
 import { warn, warnOnce } from "../warnings.mjs";
 import { patiently } from "./core.mjs";
 import { isKept } from "./messages.mjs";
@@ -13,6 +15,7 @@ const isWatched = () => !document.hidden && document.hasFocus();
 
 /** @type {typeof import("../stores.d.mts").markSeen} */
 export function markSeen(list, room, messages, mark = "", filters = {}) {
+  checkOptions("markSeen", filters, FILTERS);
   const ids = messages.filter(isKept).map(({ id }) => id);
   const rows = /** @type {Element} */ (list).querySelectorAll("[data-message-id]");
   const whose = filters.withPerson ? { withPerson: filters.withPerson } : {};
