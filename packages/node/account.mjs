@@ -181,16 +181,15 @@ export class Account {
     }
   }
 
-  /** @param {string} id @param {{ discard?: boolean }} options */
-  async remove(id, options = {}) {
-    checkOptions("account.remove", options, ["discard"]);
-    return await this.#change("remove", { endpoint_id: id, discard: options.discard });
+  /** @param {string} id @param {unknown} [options] */
+  async remove(id, options) {
+    checkOptions("account.remove", options, []); // A `dryRun` must not remove the device.
+    return await this.#change("remove", { endpoint_id: id });
   }
 
   /** @param {string} id */
   async previewRemove(id) {
-    const told = await this.#preview("remove", { endpoint_id: id });
-    return { ...told, ...previewIn(told) };
+    return await this.#preview("remove", { endpoint_id: id });
   }
 
   /** @param {string} id */

@@ -126,7 +126,7 @@ export class Group {
   }
 
   async remove(id, options) {
-    return await this.#change("group.remove", removalOf("remove", id, options));
+    return notesIn(await this.#change("group.remove", removalOf("remove", id, options)));
   }
 
   async previewRemove(id, options) {

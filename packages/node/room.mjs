@@ -572,8 +572,9 @@ export class Room {
     return this.#group.revert(id);
   }
 
-  setRole(id, role) {
-    return this.#group.setRole(id, role);
+  async setRole(id, role, options) {
+    checkOptions("setRole", options, []); // A `dryRun` must not change the role.
+    return await this.#group.setRole(id, role);
   }
 
   previewSetRole(id, role) {

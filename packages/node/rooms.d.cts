@@ -803,9 +803,9 @@ export interface Account<Value = any> {
   /** Fetches all that another device holds, before it is retired. It may then leave the groups in `fetched`. */
   fetch(deviceId: string, options?: { onProgress?: (progress: FetchProgress) => void; signal?: AbortSignal }): Promise<Omit<AccountFetchResult, "unreadable"> & { unreadable: UnreadableFile[] }>;
   /** Removes a device from the account and all its groups, for good. Show the user what it returns. */
-  remove(deviceId: string, options?: { discard?: boolean }): Promise<AccountRemoveResult>;
+  remove(deviceId: string): Promise<AccountRemoveResult>;
   /** Returns what `remove` would as far as it is known now, and changes nothing. */
-  previewRemove(deviceId: string): Promise<AccountRemoveResult & Preview>;
+  previewRemove(deviceId: string): Promise<AccountRemoveResult>;
   /** Shares a `local` group with the other devices, or enters an `offered` one. */
   addRoom(roomId: string): Promise<void>;
   /** Lets a `held` device get groups again. */

@@ -481,7 +481,12 @@ export class Rooms {
       .catch(unlessUnknown)
       .then((left) => this.#end(entry).then(() => left));
     entry.leaving = leaving.catch(() => {}).then(() => (entry.leaving = null));
-    const left = await leaving;
+    const left = await leaving.catch((error) => {
+      if (error.kind === "last_copy") throw error;
+      entry.inside.loops.lagged(); // A leave that has failed halfway may have ended the cursors.
+      void this.#recoverRoom(entry, 0);
+      throw error;
+    });
     warnOfNotes(Object.assign(entry.room, notesIn(left)));
     if (removeFiles) await this.call("blob.clear", { topic_id });
     return left;
@@ -510,24 +515,26 @@ export class Rooms {
   }
 
   #recover(missed) {
-    const recover = async ([topic_id, entry]) => {
-      try {
-        await entry.rejoin();
-        entry.inside.recover(missed);
-      } catch (error) {
-        if (this.#host.isDeath(error) || this.#joined.get(topic_id) !== entry) return;
-        this.#joined.delete(topic_id);
-        entry.error = error;
-        entry.inside.loops.end(error);
-        entry.streams?.end();
-        entry.inside.end(error);
-        await this.#inTurn(() => entry.streams?.free());
-      }
-    };
-    const recovered = Promise.all(Array.from(this.#joined, recover));
+    const recovered = Promise.all(Array.from(this.#joined.values(), (entry) => this.#recoverRoom(entry, missed)));
     this.#account.state.reload();
     this.#readAccount();
     return recovered;
+  }
+
+  async #recoverRoom(entry, missed) {
+    const topic_id = entry.room.id;
+    try {
+      await entry.rejoin();
+      entry.inside.recover(missed);
+    } catch (error) {
+      if (this.#host.isDeath(error) || this.#joined.get(topic_id) !== entry) return;
+      this.#joined.delete(topic_id);
+      entry.error = error;
+      entry.inside.loops.end(error);
+      entry.streams?.end();
+      entry.inside.end(error);
+      await this.#inTurn(() => entry.streams?.free());
+    }
   }
 
   async #all(method, params, field) {

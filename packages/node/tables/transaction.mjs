@@ -1,4 +1,5 @@
 /** Turns a finished TinyBase transaction into edits of keys, and finds what must be refused. */
+import { requireJson } from "../payload.mjs";
 import { keyOf } from "./format.mjs";
 
 /** @import { Store } from "tinybase/store" */
@@ -16,11 +17,28 @@ const REASONS = {
 /** TinyBase puts the default in place of an invalid value, which would erase the stored one. @param {unknown[]} [invalid] */
 const wasReplaced = (invalid) => invalid?.some((one) => one !== undefined);
 
+/**
+ * TinyBase drops a cell such as NaN or a Set without a word, and keeps the rest of its row.
+ * @param {[key: string, invalid: unknown[]][]} dropped
+ */
+function lossIn(dropped) {
+  try {
+    for (const [key, invalid] of dropped) for (const value of invalid) requireJson(value, `"${key}" was not saved: it`);
+  } catch (error) {
+    return Object.assign(/** @type {Error} */ (error), { kind: "invalid" });
+  }
+}
+
 /** @param {Store} store @param {Rows} rows @param {View} view @param {(home: string) => boolean} wasDeleted by `delRow` or its kin */
 export function readTransaction(store, rows, view, wasDeleted) {
   const [, , cells, badCells, values, badValues, , rowIds] = store.getTransactionLog();
+  /** @type {[string, unknown[]][]} */
+  const dropped = Object.entries(badValues).map(([id, invalid]) => [keyOf(id), invalid]);
+  for (const [table, badRows] of Object.entries(badCells)) {
+    for (const [id, bad] of Object.entries(badRows)) for (const [cell, invalid] of Object.entries(bad)) dropped.push([keyOf(table, id, cell), invalid]);
+  }
   /** @type {{ edits: Edits, refusal?: Error }} */
-  const result = { edits: new Map() };
+  const result = { edits: new Map(), refusal: lossIn(dropped) };
   /** @param {string} home @param {keyof typeof REASONS} kind */
   const refuse = (home, kind) => (result.refusal ??= Object.assign(new Error(`"${home}" was not saved: ${REASONS[kind]}`), { kind }));
 
