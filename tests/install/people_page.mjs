@@ -115,7 +115,7 @@ try {
 
   // So would any removal. Cem goes away with his key saved, and is listed until she removes him.
   await cem.exportKey({ forget: true });
-  await cem.leave();
+  await cem.leave({ discard: true });
   await row(`${cemTag} member, away`).waitFor();
   await shoot("people");
   await click("Make admin", row(cemTag));

@@ -60,7 +60,7 @@ const actions = {
   share: ({ topic_id, text }) => roomOf(topic_id).share(Buffer.from(text)),
   fetch: async ({ topic_id, file }) => Buffer.from((await roomOf(topic_id).fetch(file)).bytes).toString(),
   async leave({ topic_id }) {
-    await roomOf(topic_id).leave();
+    await roomOf(topic_id).leave({ discard: true });
     rooms.delete(topic_id);
   },
   rooms() {

@@ -90,7 +90,7 @@ class Actions:
         return self._rooms[topic_id].fetch(file).bytes.decode()
 
     def leave(self, topic_id: str) -> None:
-        self._rooms.pop(topic_id).leave()
+        self._rooms.pop(topic_id).leave(discard=True)
 
     def rooms(self) -> Json:
         return {

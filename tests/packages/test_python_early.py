@@ -208,7 +208,7 @@ def test_a_first_loop_after_a_leave_is_told_of_its_gap(tmp_path):
         room = host.node.join("left", history="forever")
         send(host, room, [1, 2, 3, 4])
         gaps = told(host, room, "gap")
-        room.leave()
+        room.leave(discard=True)
         assert list(room.messages()) == []
         assert gaps.get(timeout=DEADLINE_S) == Gap(None, 4)
 
@@ -227,6 +227,6 @@ def test_a_first_loop_that_reads_from_disk_has_no_gap_after_a_retraction_and_a_h
         assert [retracted.get(timeout=DEADLINE_S).id for _ in range(2)] == [mistake.id, spam.id]
         loop = on_loop(host, room.messages)
         assert [one.data for one in take(host, loop, 5)] == [1, 2, 3, 4, 5]
-        host.do(room.leave)
+        host.do(room.leave, discard=True)
         assert rest(host, loop) == []
     assert gaps.empty()

@@ -123,7 +123,7 @@ async def test_async_rooms_manage_a_group_and_only_leave_ends_it(options, tmp_pa
         assert [person.role for person in ada.away] == ["admin"]
         await ada.remove(two.id)
         assert [person.person for person in ada.people] == [ada.person]
-        await ada.leave()
+        await ada.leave(discard=True)
         assert await one.remembered() == []
 
 

@@ -98,7 +98,7 @@ def test_loops_hear_a_room_without_presence_one_that_a_call_has_left_and_the_las
         node.join(name, history=True) if name == "left" else room.set_me({})
         room.send("last")
         room.send("words")
-        room.leave() if name == "left" else node.close()
+        room.leave(discard=True) if name == "left" else node.close()
         assert [message.data for message in heard] == ["last", "words"]
 
 

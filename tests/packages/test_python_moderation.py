@@ -202,10 +202,10 @@ def test_warnings_stay_text_and_have_their_notes(caplog):
         room = host.node.join("ab" * 32, invitation_only=False)
         assert [one.code for one in room.notes] == codes(room.note) == ["name_like_id"]
         assert room.notes in [getattr(record, "notes", None) for record in caplog.records]
-        assert (room.leave(), room.notes) == (None, [])
+        assert (room.leave(discard=True), room.notes) == (None, [])
 
         host.node.account.create()
         host.node.account.link()
         assert "account_links_ended" in codes(host.node.account.preview_leave())
         assert "last_admin" in codes(ada.preview_leave())
-        assert "last_admin" in codes(ada.leave())
+        assert "last_admin" in codes(ada.leave(discard=True))

@@ -76,7 +76,7 @@ def test_only_the_news_of_others_come_also_from_later_rooms(nodes):
     bens.send({"text": "last"})
     assert take(loop) == (room, "last")
 
-    room.leave()
+    room.leave(discard=True)
     bens_later.send({"text": "backlog"})
     later = enter(ada, bens_later.invite(), schema={"messages": lambda data: "text" in data})
     until(lambda: later.count() == 1)

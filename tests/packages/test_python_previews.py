@@ -67,8 +67,8 @@ def test_previews_give_the_notes_and_change_nothing(client, tmp_path):
         assert [one.standing for one in host.do(account.get).devices] == ["active", "active"]
         assert "invitation" in host.do(ada.set_role, ben.person, "member")
         laptop.close()
-        assert "admin" in host.do(ada.leave)
-        assert host.do(ada.leave) is None
+        assert "admin" in host.do(ada.leave, discard=True)
+        assert host.do(ada.leave, discard=True) is None
         with pytest.raises(RuntimeError, match="was left"):
             host.do(ada.preview_leave)
 

@@ -45,7 +45,7 @@ def test_share_copies_what_fits_and_tells_when_the_rest_is_lost(ours, tmp_path):
     (tmp_path / "large").unlink()
     paths(ours)
     assert is_told.wait(DEADLINE_S)
-    room.leave(remove_files=True)
+    room.leave(discard=True, remove_files=True)
     assert paths(ours) == {}
     assert (tmp_path / "small").exists()
 
@@ -70,11 +70,11 @@ def test_fetch_waits_for_the_file_and_leave_removes_it(open_node, ours, tmp_path
             (tmp_path / "mine").write_bytes(b"mine")
             assert ada.fetch(ben.share(tmp_path / "mine")).bytes == b"mine"
         finally:
-            ben.leave(remove_files=True)
+            ben.leave(discard=True, remove_files=True)
         with pytest.raises(RuntimeError, match="was left"):
             forsaken.result(2 * DEADLINE_S)
     assert paths(node) == {}
-    ada.leave(remove_files=True)
+    ada.leave(discard=True, remove_files=True)
 
 
 @pytest.mark.long
@@ -105,4 +105,4 @@ def test_a_full_store_warns_or_refuses_and_files_are_freed(ours, tmp_path, caplo
     for version in range(4):
         room.state.set("picture", room.add(bytes([version]) * 12_000))
     assert room.file_usage() == {"files": 2, "stored_bytes": 24_000, "mirrored_bytes": 0, "trash_bytes": 0}
-    room.leave(remove_files=True)
+    room.leave(discard=True, remove_files=True)

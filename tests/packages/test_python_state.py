@@ -114,7 +114,7 @@ def test_a_member_alone_writes_reads_and_watches(open_node):
 
     with ThreadPoolExecutor() as pool:
         rest = pool.submit(list, watch)
-        room.leave()
+        room.leave(discard=True)
         assert rest.result(DEADLINE_S) == list(state.watch()) == []
 
 
@@ -198,7 +198,7 @@ async def test_the_async_client_shares_it_and_is_told_when_it_is_full(options):
             with pytest.raises(RpcError) as refused:
                 await ben.state.delete(name)
             assert refused.value.kind == "not_owner"
-            await ben.leave()
+            await ben.leave(discard=True)
             assert [entries async for entries in watch] == []
 
             for number in range(8):

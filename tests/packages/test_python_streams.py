@@ -89,7 +89,7 @@ def test_streams_come_back_or_report_their_port_and_end_with_the_room(options, t
         for mistake in (lambda: ada.expose("x", "localhost:3000"), lambda: ben.forward(ben.person, "web")):
             with pytest.raises(TypeError, match="pass the"):
                 mistake()
-        ben.leave()
+        ben.leave(discard=True)
         assert (listed(two), door.closed) == ([], True)
     assert web.closed
     web.close()

@@ -108,7 +108,7 @@ def test_a_check_leaves_out_and_reports_the_values_of_others_and_refuses_ours(on
             one.join("x", schema=schema)
 
 
-def test_fault_what_json_cannot_hold_is_named_with_its_place(one, caplog):
+def test_fault_what_json_cannot_hold_is_named_with_its_place(one):
     room = one.join("losses", state=True)
     for value, error in (
         (set(), TypeError),
@@ -120,8 +120,13 @@ def test_fault_what_json_cannot_hold_is_named_with_its_place(one, caplog):
             room.state.set("k", {"a": [1, value]})
     with pytest.raises(ValueError, match=r"me at \['x'\]"):
         room.set_me({"x": math.nan})
-    room.state.set_many({"a": {"votes": {1: "yes"}}, "b": {"votes": {1: "yes"}}})
-    assert caplog.text.count("at ['votes'] has keys that are not text") == 1
+    with pytest.raises(TypeError, match=r"keys that are not text.* at \['votes'\]"):
+        room.state.set_many({"a": 1, "b": {"votes": {1: "yes"}}})
+    with pytest.raises(ValueError, match=r"fields at \['x'\]"):
+        room.share(b"file", fields={"x": math.nan})
+    with pytest.raises(TypeError, match="remembered has no option 'password'"):
+        one.remembered(password="x")
+    assert room.state.list() == []
 
 
 def test_fault_a_value_that_is_edited_in_place_reaches_no_other_reader_and_is_undone(one):

@@ -171,7 +171,7 @@ test("one member alone", LIMIT, async (t) => {
         change(text);
         isDone = await Promise.race([provider.destroy().then(() => true), dying.killed]);
         await visit(t, copy, ({ doc }) => docs.push(doc));
-        await copy.leave();
+        await copy.leave({ discard: true });
       }
       assert.ok(docs.length > 2 && docs.every((doc) => doc.getText().toString().replaceAll("x", "") === PAGES.join("")));
       return docs;
@@ -194,7 +194,7 @@ test("one member alone", LIMIT, async (t) => {
       const other = await roomFor(t);
       for (const [name, value] of new Map([...held, ...write])) if (value) await other.state.set(name, value);
       assert.ok((await visit(t, other)).replaceAll("x", "") === PAGES.join(""));
-      await other.leave();
+      await other.leave({ discard: true });
     }
   });
 
@@ -256,7 +256,7 @@ test("one member alone", LIMIT, async (t) => {
       doc.getText().insert(doc.getText().length, "y".repeat(7000));
       await (await edit(t, silent(apart), { doc })).provider.destroy();
       for (const entry of await apart.state.list()) await room.state.set(entry.key, entry.value);
-      await apart.leave();
+      await apart.leave({ discard: true });
       await visit(t, room, (text) => text.insert(0, "."));
     }
     assert.ok((await visit(t, room)) === ".".repeat(8) + doc.getText());

@@ -48,7 +48,7 @@ test("without an account, a window lists the group that another creates", LIMIT,
   await assert.rejects(window.account.settings.get("theme"), /need an account/);
   await assert.rejects(window.account.create(), { kind: "not_allowed", message: /"account"/ });
   await assert.rejects(desktop.account.link("keeper"), TypeError);
-  await room.leave();
+  await room.leave({ discard: true });
 });
 
 test("groups, settings and the name follow to a page on the laptop, until it is removed", LIMIT, async (t) => {

@@ -119,7 +119,7 @@ test("a page cannot end the host's cursors", LIMIT, async () => {
   await node.call("topic.unfollow", { cursor });
   await node.call("topic.follow", { topic_id: room.id, name: "mine" });
   await holds(host, 3, 2);
-  await room.leave();
+  await room.leave({ discard: true });
 });
 
 test("seven windows fit, and the eighth is told", LIMIT, async () => {

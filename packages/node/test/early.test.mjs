@@ -85,7 +85,7 @@ test("a room that has given way holds no stored message, and its first loop give
   const loop = room.messages();
   await room.send([45]);
   assert.deepEqual(dataOf(await take(loop, 46)).map(([number]) => number), range(46));
-  await room.leave();
+  await room.leave({ discard: true });
   await holds(node, 0, 1);
   assert.deepEqual(gaps, []);
 });
@@ -106,7 +106,7 @@ for (const fromDisk of [false, true]) {
     if (fromDisk) await sendLarge(ada, 42);
     const texts = dataOf(await take(ada.messages(), 4)).map((data) => data.text ?? data.fields.text);
     assert.deepEqual(texts, ["lunch at 12", "who comes?", "lunch at 1", "I do"]);
-    await Promise.all([ada.leave(), ben.leave()]);
+    await Promise.all([ada.leave({ discard: true }), ben.leave({ discard: true })]);
   });
 }
 
@@ -125,7 +125,7 @@ test("loops that close ends get all, and later ones what their rooms have held",
   const loops = [ended[0], rooms[1].messages(), ended[1], rooms[3].messages()];
   assert.deepEqual(await Promise.all(loops.map(rest)), [range(22), [], range(20), range(2)]);
   assert.deepEqual(gaps, [[], [22], [], []]);
-  await other.leave();
+  await other.leave({ discard: true });
 });
 
 test("a late first loop gives what a live one has got, also after a restart", LIMIT, async () => {
@@ -223,7 +223,7 @@ test("limits that were lowered meanwhile leave what the history still has", LIMI
 test("a first loop after a leave gets what the room has held", LIMIT, async () => {
   const room = await node.join("left", FOREVER);
   await send(room, room, [1, 2]);
-  await room.leave();
+  await room.leave({ discard: true });
   assert.deepEqual(await rest(room.messages()), [1, 2]);
 });
 
@@ -236,6 +236,6 @@ test("a first loop that reads from disk has no gap after a retraction and a hidi
   for (const change of [() => room.retract(mistake.id), () => room.remove(spam.person, { hideMessages: true })]) await Promise.all([when(room, "retracted"), change()]);
   const messages = room.messages();
   const got = await take(messages, 45);
-  await room.leave();
+  await room.leave({ discard: true });
   assert.deepEqual([got.map(({ data }) => data[0]), await rest(messages), gaps], [range(45), [], []]);
 });

@@ -31,7 +31,7 @@ test("share copies what fits, and tells when the rest is lost", LIMIT, async () 
   await rm(join(folder, "large"));
   await paths(ours);
   assert.deepEqual(await told, { hash: large.hash });
-  await room.leave({ removeFiles: true });
+  await room.leave({ discard: true, removeFiles: true });
   assert.deepEqual(await paths(ours), {});
 });
 
@@ -54,7 +54,7 @@ test("fetch waits for the file, and leave removes it", LIMIT, async (t) => {
   for (const name of ["a.svg", 7]) assert.match((await ben.fetch({ ...file, name })).path, /\.data$/);
   abort.abort();
   await aborted;
-  await ben.leave({ removeFiles: true });
+  await ben.leave({ discard: true, removeFiles: true });
   await forsaken;
   assert.deepEqual(await paths(node), {});
 });

@@ -133,7 +133,7 @@ test("only leave ends a group", LIMIT, async (t) => {
   const [room, ...others] = await node.remembered();
   assert.deepEqual([room.id, room.person, room.role, others], [made.id, made.person, "owner", []]);
   assert.equal((await room.history()).messages[0].data, "kept");
-  await room.leave();
+  await room.leave({ discard: true });
   assert.deepEqual(await node.remembered(), []);
 
   const plain = await node.join("lobby");
@@ -175,7 +175,7 @@ test("a device in doubt is told why, and its loop goes on once it is confirmed",
   await ada.confirm(three.id);
   await ada.send("welcome back");
   assert.equal((await next).value.data, "welcome back");
-  await ada.leave();
+  await ada.leave({ discard: true });
   assert.match(ada.note, /invite/);
 });
 

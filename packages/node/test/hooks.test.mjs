@@ -62,7 +62,7 @@ function mount(t, useHook, ...args) {
 
 async function group(t, options) {
   const room = await adaNode.create("test", options);
-  t.after(() => room.leave());
+  t.after(() => room.leave({ discard: true }));
   return room;
 }
 
@@ -94,7 +94,7 @@ test("a newcomer is not admitted, ready, removed, and fails once it has left", a
   await eventually(() => [room.now.data.standing, name.now.data, sync.now.data.state], ["removed", "Ben", "alone"]);
   assert.ok(hooks.every(({ statuses }) => !statuses.includes("failed")));
 
-  await ben.leave();
+  await ben.leave({ discard: true });
   hooks.push(mount(t, useEntries, ben, "mounted afterwards"));
   await allAre("failed");
   assert.deepEqual([entries.now.error.kind, rooms.now.data], ["closed", []]);
@@ -102,7 +102,7 @@ test("a newcomer is not admitted, ready, removed, and fails once it has left", a
 
 test("a hook loads without a room, fails with the cause, and can try again", async (t) => {
   const room = await adaNode.join("no state yet");
-  t.after(() => room.leave());
+  t.after(() => room.leave({ discard: true }));
   const entries = mount(t, useEntries, null);
   assert.deepEqual([entries.now.status, entries.now.data], ["loading", []]);
   entries.update({ args: [room] });
@@ -163,7 +163,7 @@ test("the guide's components list a request with its greeting as text, and say w
   const [{ Requests, Composer }, ada, greeting] = [await fromGuide("jsx"), await group(t), '<img src="x">'];
   const [list, hook] = [render(t, Requests, { room: ada }).element, mount(t, useJoinRequests, ada)];
   const ben = await benNode.join((await ada.invite({ approval: true, withNotes: true })).invitation, { greeting });
-  t.after(() => ben.leave());
+  t.after(() => ben.leave({ discard: true }));
   const composer = render(t, Composer, { room: ben }).element;
   await eventually(() => [list.querySelector("q")?.textContent, hook.now.data.length, composer.textContent], [greeting, 1, "An admin has to let you in."]);
   assert.equal(list.querySelector("img"), null);
@@ -186,7 +186,7 @@ test("messages come in pages, each once and in one order, and retracted ones go"
   assert.equal(hers.now.data[7], seven);
 
   const ben = await benNode.join(await ada.invite());
-  t.after(() => ben.leave());
+  t.after(() => ben.leave({ discard: true }));
   const his = mount(t, useMessages, ben, { pageSize: 5 });
   await eventually(async () => (await ben.history()).messages.length, 12);
   await benNode.setOffline(true);
@@ -215,7 +215,7 @@ for (const [kind, history] of [["signals", true], ["signals", false], ["direct m
   test(`${kind} have a bound of their own, ${history ? "with" : "without"} history`, async (t) => {
     const ada = await adaNode.join(`${kind} ${history}`, { history });
     const ben = await benNode.join(ada.name, { history, peers: [(await adaNode.call("node.ticket")).ticket] });
-    t.after(() => Promise.all([ada.leave(), ben.leave()]));
+    t.after(() => Promise.all([ada.leave({ discard: true }), ben.leave({ discard: true })]));
     const hook = mount(t, useMessages, ada, { pageSize: 2 });
     await eventually(() => [hook.now.status, ben.members.length], ["ready", 2]);
     const real = range(0, 30).map(String);

@@ -93,16 +93,8 @@ test("members see the same time, session and number of a message", LIMIT, async 
 });
 
 /** What holds in Node and in a page alike. `isClosed` is the error after `close`. */
-async function checkMistakes(node, told, isClosed) {
+async function checkMistakes(node, isClosed) {
   const room = await node.join("mistakes", { key, history: true });
-  await room.send("x", { secret: true });
-  await room.send("x", { secret: true });
-  await room.fetch(await room.share(new Uint8Array(1), { label: 1 }), { to: 1 });
-  await room.messages({ old: 1 }).return();
-  await node.remembered({ password: 1 });
-  await node.call("ping", {}, { timeout: 1 });
-  assert.deepEqual(told().map((text) => text.match(/"(\w+)"/)[1]), ["profile", "secret", "label", "to", "old", "password", "timeout"]);
-
   const size = 900 * 1024;
   const limit = (await settings(node, room)).max_payload_bytes;
   await assert.rejects(room.send(new Uint8Array(size)), { kind: "message_too_large", details: { size: size + 1, limit }, message: /share/ });
@@ -117,18 +109,17 @@ async function checkMistakes(node, told, isClosed) {
   await Promise.all(calls.map((call) => assert.rejects(call, isClosed)));
 }
 
-test("unknown options, large data and calls after the end are named", LIMIT, async (t) => {
-  const told = warnings(t);
-  const node = await open(t, { profile: 1 });
+test("large data and calls after the end are named", LIMIT, async (t) => {
+  const node = await open(t);
   const isClosed = (error) => error instanceof SidecarClosed && error instanceof SidecarExit && /was closed$/.test(error.message);
-  await checkMistakes(node, told, isClosed);
+  await checkMistakes(node, isClosed);
   await assert.rejects(node.call("ping"), isClosed);
 });
 
 test("so they are in a page of Tauri", LIMIT, async (t) => {
   const guest = await loadPage(folder, (await open(t)).sidecar, "main");
-  const told = warnings(t);
-  await checkMistakes(await guest.Kukuri.open({ profile: 1 }), told, { name: "KukuriError", kind: "closed" });
+  assert.throws(() => guest.Kukuri.open({ profile: 1 }), /has no option "profile"/);
+  await checkMistakes(await guest.Kukuri.open(), { name: "KukuriError", kind: "closed" });
 });
 
 test("a room keeps so many spellings and peers, and never drops the first spelling or a key", () => {

@@ -95,7 +95,7 @@ test("loops hear a room without presence, one that a call has left, and the last
   const auto = await node.join("auto", { params: { mode: "auto" } });
   await sendAlone(auto, "heard");
   assert.deepEqual(await take(auto.messages(), 1), ["heard"]);
-  for (const [name, end] of [["left", (room) => room.leave()], ["closed", () => node.close()]]) {
+  for (const [name, end] of [["left", (room) => room.leave({ discard: true })], ["closed", () => node.close()]]) {
     const room = await node.join(name, { history: true });
     const heard = room.messages();
     await node.call("topic.leave", { topic_id: room.id });
@@ -191,7 +191,7 @@ test("a keeper's loops are empty, and end with the room", LIMIT, async (t) => {
   const keeper = await two.join(await (await one.join("kept", { key, history: "forever" })).invite("keeper"));
   const next = keeper.messages({ past: true }).next();
   await restart(two, keeper);
-  await keeper.leave();
+  await keeper.leave({ discard: true });
   assert.deepEqual([keeper.access, (await next).done], ["keeper", true]);
 });
 

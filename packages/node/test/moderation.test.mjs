@@ -87,9 +87,9 @@ test("one applicant is approved and one declined, and both can tell", LIMIT, asy
   assert.match(userMessage(declined), /declined/);
   await eventually(() => [requests().data, his().status, his().data.awaitsApproval, ben.joinRequests], [[], "ready", false, []]);
   assert.ok(codesOf(await ada.previewLeave()).includes("approval_stays_open"));
-  const left = await ada.leave();
+  const left = await ada.leave({ discard: true });
   assert.deepEqual([left.note, ada.notes], [left.notes.map((one) => one.message).join("; "), left.notes]);
-  await Promise.all([ben.leave(), cem.leave()]);
+  await Promise.all([ben.leave({ discard: true }), cem.leave({ discard: true })]);
 });
 
 test("a member can tell why they cannot write, and a refused write is taken back", LIMIT, async (t) => {
@@ -113,7 +113,7 @@ test("a member can tell why they cannot write, and a refused write is taken back
   for (const [, set] of rulings) await set(false);
   await eventually(() => [his().data.ruling, his().data.adminsOnly], [null, false]);
   await ben.send("hi");
-  await Promise.all([ada.leave(), ben.leave()]);
+  await Promise.all([ada.leave({ discard: true }), ben.leave({ discard: true })]);
 });
 
 test("lists, counts, names and loops follow hiding, unhiding and hiding again", LIMIT, async (t) => {
@@ -161,7 +161,7 @@ test("lists, counts, names and loops follow hiding, unhiding and hiding again", 
   hidden[0].push(["end", 0]);
   hidden[1]++;
   await eventually(seen, [hidden, hidden, 2, 0, 2]);
-  await Promise.all([ada.leave(), ben.leave(), cem.leave()]);
+  await Promise.all([ada.leave({ discard: true }), ben.leave({ discard: true }), cem.leave({ discard: true })]);
 });
 
 test("a slow loop gets an unhidden message once, and a conversation that was closed meanwhile hears the next hiding", LIMIT, async (t) => {
@@ -186,7 +186,7 @@ test("a slow loop gets an unhidden message once, and a conversation that was clo
   await eventually(() => taken, ["spam", "end"]);
   await ada.remove(person, { hideMessages: true });
   await eventually(count, 0);
-  await Promise.all([ada.leave(), ben.leave()]);
+  await Promise.all([ada.leave({ discard: true }), ben.leave({ discard: true })]);
 });
 
 test("badges of private messages follow the hiding of somebody who wrote nothing else", LIMIT, async (t) => {
@@ -204,7 +204,7 @@ test("badges of private messages follow the hiding of somebody who wrote nothing
     await ada.unhide(person);
     await eventually(seen, [1, 1, 1]);
   }
-  await Promise.all([ada.leave(), ben.leave(), cem.leave()]);
+  await Promise.all([ada.leave({ discard: true }), ben.leave({ discard: true }), cem.leave({ discard: true })]);
 });
 
 test("a page asks to join with `talk`, sees requests with `default`, and decides only with `groups`", LIMIT, async (t) => {
@@ -232,7 +232,7 @@ test("a page asks to join with `talk`, sees requests with `default`, and decides
   for (const [name, ...args] of acts) await admin[name](...args);
   await ada.send("rules");
   assert.equal((await reader.history({ withHidden: true })).messages[0].hidden, false);
-  await Promise.all([ada.leave(), ben.leave()]);
+  await Promise.all([ada.leave({ discard: true }), ben.leave({ discard: true })]);
 });
 
 test("a join, an account and a backup have notes", LIMIT, async () => {

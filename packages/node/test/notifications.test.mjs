@@ -87,7 +87,7 @@ for (const place of ["Node", "a page"]) {
     await bens.send({ text: "last" });
     await comes(room, "last");
 
-    await room.leave();
+    await room.leave({ discard: true });
     await bensLater.send({ text: "backlog" });
     const messages = { "~standard": { validate: (value) => (value.text ? { value } : { issues: [{ message: "no text" }] }) } };
     const later = await enter(node, bensLater.invite(), { schema: { messages } });

@@ -34,11 +34,10 @@ const exported = (file, name) => exportsOf(file).find((symbol) => symbol.name ==
 const fields = (type) => type.getNonNullableType().getProperties().map(({ name }) => name).filter((name) => !name.startsWith("__@")).toSorted();
 const parameter = (symbol, index) => checker.getTypeOfSymbol(checker.getTypeOfSymbol(symbol).getCallSignatures()[0].parameters[index]);
 
-/** The options that a function lists when it warns of an unknown one. */
-async function taken(t, call) {
-  const warn = t.mock.method(process, "emitWarning", () => {});
-  await call({ [t.name]: true });
-  return warn.mock.calls[0].arguments[0].split(": use ")[1].split(", ").toSorted();
+/** The options that a function lists when it refuses an unknown one. */
+async function taken(call) {
+  const { message } = await (async () => call({ unknown: true }))().then(assert.fail, (error) => error);
+  return message.split(": use ")[1].split(", ").toSorted();
 }
 
 for (const [name, file, module] of [["the page", PAGE, page], ["Tauri's guest", GUEST, guest]]) {
@@ -53,20 +52,19 @@ for (const [name, file, module] of [["the page", PAGE, page], ["Tauri's guest", 
     assert.deepEqual(fields(checker.getDeclaredTypeOfSymbol(exported(file, "Kukuri"))), members.filter((one) => !INTERNAL.includes(one)).toSorted());
   });
 
-  test(`${name} declares the options of call`, async (t) => {
+  test(`${name} declares the options of call`, async () => {
     const declared = fields(checker.getDeclaredTypeOfSymbol(exported(file, "CallOptions")));
-    assert.deepEqual(declared, await taken(t, (options) => nodes[file].call("ping", {}, options)));
+    assert.deepEqual(declared, await taken((options) => nodes[file].call("ping", {}, options)));
   });
 }
 
-test("Tauri's guest declares its other options", async (t) => {
+test("Tauri's guest declares its other options", async () => {
   const opener = checker.getTypeOfSymbol(exported(GUEST, "Kukuri"));
   assert.deepEqual(fields(opener), Object.keys(guest.Kukuri).toSorted());
-  // The stand-in for the plugin cannot restore, and the warning comes before that.
-  const restore = (options) => guest.Kukuri.restore("backup", options).catch(() => {});
-  assert.deepEqual(fields(parameter(opener.getProperty("restore"), 1)), await taken(t, restore));
-  t.mock.restoreAll();
-  assert.deepEqual(fields(parameter(exported(GUEST, "subscribe"), 1)), await taken(t, (options) => guest.subscribe({}, options)));
+  // The stand-in for the plugin cannot restore, and the refusal comes before that.
+  const restore = (options) => guest.Kukuri.restore("backup", options);
+  assert.deepEqual(fields(parameter(opener.getProperty("restore"), 1)), await taken(restore));
+  assert.deepEqual(fields(parameter(exported(GUEST, "subscribe"), 1)), await taken((options) => guest.subscribe({}, options)));
 });
 
 test("Tauri's guest declares every field of a filter that the plugin does not set itself", () => {

@@ -57,7 +57,7 @@ test("previews give the notes of the acts, and every window keeps its room", LIM
   for (const { note } of [removing, demoting]) assert.match(note, /invitation/);
   assert.deepEqual(await preview(ada), [leaving, removing, demoting]);
   assert.deepEqual([ada.note, shown.note], [null, null]);
-  await assert.rejects(ada.previewRemove(ben.person, { device: true }), /previewRemove takes/);
+  await assert.rejects(ada.previewRemove(ben.person, { device: true }), /previewRemove has no option/);
 
   await ben.send("still here");
   for (const loop of loops) assert.equal((await loop.next()).value.data, "still here");
@@ -67,26 +67,26 @@ test("previews give the notes of the acts, and every window keeps its room", LIM
   await preview(ada);
   await crash(ada);
   assert.deepEqual([await rolesIn(ada), await ada.count(), await shown.count()], [["member", "owner"], 1, 1]);
-  assert.match((await ada.leave()).note, /admin/);
-  assert.deepEqual(await ada.leave(), { note: null, notes: [] });
+  assert.match((await ada.leave({ discard: true })).note, /admin/);
+  assert.deepEqual(await ada.leave({ discard: true }), { note: null, notes: [] });
   await assert.rejects(ada.previewLeave(), /was left/);
 });
 
 test("a preview of leaving counts a write that is still on its way", LIMIT, async () => {
   const room = await host.join("late write", { history: "forever" });
-  assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
+  assert.deepEqual(await room.previewLeave(), { note: null, notes: [], reasons: [] });
   room.waitUntil(sleep(100).then(() => room.send("late")));
   assert.match((await room.previewLeave()).note, /\w/);
-  await room.leave();
+  await room.leave({ discard: true });
 });
 
 test("a preview does not bring back a room that another window has left", LIMIT, async () => {
   const room = await host.join("plain");
-  assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
+  assert.deepEqual(await room.previewLeave(), { note: null, notes: [], reasons: [] });
   await host.call("topic.leave", { topic_id: room.id });
-  assert.deepEqual(await room.previewLeave(), { note: null, notes: [] });
+  assert.deepEqual(await room.previewLeave(), { note: null, notes: [], reasons: [] });
   assert.deepEqual((await host.call("topic.list", { topic_ids: [room.id] })).topics, []);
-  await room.leave();
+  await room.leave({ discard: true });
 });
 
 test("a dry run needs the permission of the act, and a misspelt one is refused", LIMIT, async (t) => {
@@ -114,7 +114,7 @@ test("the account keeps its devices through previews", LIMIT, async (t) => {
   await until(async () => (await standings()) === "active,active");
   const actions = accountStore(await page(t, "account")).getSnapshot();
   const removal = await actions.previewRemove(friend.id);
-  assert.deepEqual(Object.keys(await actions.previewLeave()), ["note", "notes"]);
+  assert.deepEqual(Object.keys(await actions.previewLeave()), ["note", "notes", "reasons"]);
   assert.equal(await standings(), "active,active");
   assert.deepEqual(Object.keys(removal).sort(), Object.keys(await host.account.remove(friend.id)).sort());
 });

@@ -50,14 +50,14 @@ function watch(t, store) {
 
 async function group(t) {
   const room = await adaNode.create("test", { index: ["channel"] });
-  t.after(() => room.leave());
+  t.after(() => room.leave({ discard: true }));
   return room;
 }
 
 async function pair(t, options) {
   const ada = await group(t);
   const ben = await benNode.join(await ada.invite(), options);
-  t.after(() => benNode.setOffline(false).then(() => ben.leave()));
+  t.after(() => benNode.setOffline(false).then(() => ben.leave({ discard: true })));
   await ben.admitted();
   return [ada, ben];
 }

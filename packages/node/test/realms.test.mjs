@@ -23,16 +23,14 @@ test("bytes are sent, stored and shared as bytes", async () => {
     const { path } = await room.fetch(await room.add(value));
     const got = [await room.state.get(kind), (await room.history({ limit: 1 })).messages[0].data, new Uint8Array(await readFile(path))];
     assert.deepEqual(got, Array(3).fill(Uint8Array.of(1, 2)), kind);
-    await assert.rejects(room.send({ value }), /"value" holds bytes/, kind);
+    await assert.rejects(room.send({ value }), /has at .value bytes/, kind);
   }
   assert.deepEqual(sizeOf("", [{ key: "", value: foreign("new Uint8Array(9)") }]), sizeOf("", [{ key: "", value: new Uint8Array(9) }]));
 });
 
-test("what JSON loses is named", async (t) => {
-  const said = [t.mock.method(console, "warn", () => {}), t.mock.method(process, "emitWarning", () => {})];
-  await room.send(foreign("({ at: new Date(NaN), map: new Map(), set: new Set(), rule: /a/, error: new Error(), later: Promise.resolve() })"));
-  const text = said.flatMap(({ mock }) => mock.calls.map((call) => call.arguments[0])).join("\n");
-  for (const loss of ["an invalid Date", "a Map", "a Set", "a RegExp", "an Error", "a Promise"]) assert.ok(text.includes(loss), loss);
+test("what JSON loses is refused", async () => {
+  const lost = { "an invalid Date": "new Date(NaN)", "a Map": "new Map()", "a Set": "new Set()", "a RegExp": "/a/", "an Error": "new Error()", "a Promise": "Promise.resolve()" };
+  for (const [loss, value] of Object.entries(lost)) await assert.rejects(room.send(foreign(`({ value: ${value} })`)), new RegExp(`at .value ${loss}`));
 });
 
 test("tables, maps and lists are taken as options", async () => {
@@ -45,7 +43,8 @@ test("tables, maps and lists are taken as options", async () => {
 
 test("a private file is deleted if a TypeError keeps its message from being sent", async () => {
   const before = await room.fileUsage();
-  const fields = foreign("({ note: { toJSON() { throw new TypeError('no JSON'); } } })");
+  // The first reading comes before the file is added.
+  const fields = foreign("({ note: { reads: 0, toJSON() { if (this.reads++) throw new TypeError('no JSON'); } } })");
   await assert.rejects(room.sharePrivate(room.people[0].person, Uint8Array.of(7), { fields }), /no JSON/);
   assert.equal((await room.fileUsage()).files, before.files);
 });

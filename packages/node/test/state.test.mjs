@@ -83,7 +83,7 @@ async function checkAlone(node) {
   const waiting = [stopped.next(), watch.next()];
   stop.abort();
   assert.deepEqual(await waiting[0], DONE);
-  await room.leave();
+  await room.leave({ discard: true });
   assert.deepEqual([await waiting[1], await state.watch().next()], [DONE, DONE]);
   await assert.rejects(state.get("a"), /this room was left/);
 }
@@ -103,7 +103,7 @@ test("members share it by an invitation, own their prefix, and are told when the
   const [entry] = await shows(ben.state.watch(), { [`~${one.id}/name`]: "Ada" });
   assert.deepEqual([entry.author, entry.own, ben.state.full], [one.id, false, false]);
   await assert.rejects(ben.state.set(entry.key, "Ben"), { kind: "not_owner" });
-  await ben.leave();
+  await ben.leave({ discard: true });
 
   for (const number of range(8)) await ada.state.set(`large/${number}`, "x".repeat(200_000));
   const small = await two.join(await ada.invite(), { state: { maxBytes: 1 << 20 } });

@@ -58,7 +58,7 @@ test("paths work, failures reach their own room, and mistakes are named", { ...L
   for (const place of [undefined, NaN, "", "localhost:3000", "http://localhost/"]) await assert.rejects(ada.expose("x", place), TypeError);
   for (const args of [[undefined, "web"], [one.id], [one.id, "web", 8080], [ben.person, "web"]]) await assert.rejects(ben.forward(...args), TypeError);
   await assert.rejects((await one.join("public")).expose("web", 1), { kind: "mode_mismatch" });
-  for (const room of [ben, ada]) await room.leave();
+  for (const room of [ben, ada]) await room.leave({ discard: true });
 });
 
 test("a page gets no streams under any permission", LIMIT, async (t) => {
@@ -102,7 +102,7 @@ test("two rooms expose one name, come back after restarts or report their port, 
   assert.deepEqual((await listed(one)).map((end) => [end.topic_id, end.port]), [[adaToo.id, other.port]]);
 
   await adaToo[DISPOSE](); // The sidecar stays in a group.
-  await ben.leave();
+  await ben.leave({ discard: true });
   assert.deepEqual([await listed(one), await listed(two), other.closed, door.closed, await read(door)], [[], [], true, true, "ECONNREFUSED"]);
   await assert.rejects(ben.forward(one.id, "web"), /was left/);
 });

@@ -247,7 +247,7 @@ test("a member who may only read, was removed or has left gets a rollback", asyn
   await hers.remove(his.person);
   await until(() => his.standing === "removed");
   await isRefused(ben);
-  await hers.leave();
+  await hers.leave({ discard: true });
   await isRefused(ada);
   await assert.rejects(bind(hers), { kind: "closed" });
 });

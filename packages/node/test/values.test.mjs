@@ -140,24 +140,6 @@ test("a schema leaves out and reports the values of others, and refuses ours", L
   await until(() => warnings.some((text) => text.includes('room.on("invalid")')));
 });
 
-test("fault: what JSON loses is named with its place", LIMIT, async () => {
-  const room = await one.join("losses", { state: true, history: true });
-  const lost = { Map: new Map(), Set: new Set(), Blob: new Blob([]), Promise: Promise.resolve(), NaN: NaN, Infinity: Infinity, RegExp: /x/, Error: new Error(), function: () => {}, Date: new Date(NaN), undefined: undefined };
-  const warned = async (work) => {
-    warnings.length = 0;
-    await work();
-    return warnings.join("\n");
-  };
-  for (const [name, value] of Object.entries(lost)) {
-    assert.match(await warned(() => room.state.set("k", { a: [1, value] })), new RegExp(`^the value of "k" has at \\.a\\[1\\] .*${name}`));
-  }
-  assert.match(await warned(() => room.send(new Map())), /^a message is a Map/);
-  assert.match(await warned(() => room.setMe({ x: NaN })), /^me has at \.x NaN/);
-  await room.handle("ask", () => new Set());
-  assert.match(await warned(() => room.request(one.id, "ask", [NaN])), /a request has at \[0\] NaN.*\nan answer is a Set/);
-  assert.equal(await warned(() => room.state.setMany({ fine: { at: new Date(), no: undefined }, again: { a: [NaN] } })), "");
-});
-
 test("fault: a value that is edited in place reaches no other reader, and is undone", LIMIT, async () => {
   const room = await one.join("edits", { state: true });
   const [editor, other] = [room.state.watch(), room.state.watch()];

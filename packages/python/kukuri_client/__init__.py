@@ -32,7 +32,7 @@ from kukuri_client.rooms.account import (
 from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.diagnosis import Diagnosis, Finding
 from kukuri_client.rooms.group import Doubt, Invitation, JoinRequest, Late, Person
-from kukuri_client.rooms.notes import Note, Noted
+from kukuri_client.rooms.notes import Note, Noted, Preview
 from kukuri_client.rooms.settings import Settings
 from kukuri_client.rooms.streams import Caller, StreamFailure
 from kukuri_client.rooms.values import (
@@ -87,6 +87,7 @@ __all__ = [
     "Notifications",
     "Page",
     "Person",
+    "Preview",
     "Progress",
     "Provider",
     "Reaction",

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval, removal_of
-from kukuri_client.rooms.notes import Noted, log_warning, warning_of
+from kukuri_client.rooms.notes import Noted, Preview, log_warning, preview_of, warning_of
 from kukuri_client.rooms.room import Listener
 from kukuri_client.state import State, _Node
 
@@ -73,15 +73,18 @@ class Account:
         """Let a ``held`` device get groups again."""
         self._change("add", endpoint_id=device_id)
 
-    def leave(self) -> Noted | None:
-        """Leave the account and keep the groups. Returns a warning in English, or None."""
-        note = warning_of(self._change("leave"))
+    def leave(self, *, discard: bool = False) -> Noted | None:
+        """Leave the account and keep the groups. Returns a warning in English, or None.
+
+        It fails with ``last_copy`` if that would erase a last key; ``discard`` insists.
+        """
+        note = warning_of(self._change("leave", discard=discard))
         log_warning(note)
         return note
 
-    def preview_leave(self) -> Noted | None:
+    def preview_leave(self) -> Preview | None:
         """Return the warning that ``leave`` would give, and change nothing."""
-        return warning_of(self._node._run(self._state.preview("leave")))
+        return preview_of(self._node._run(self._state.preview("leave")))
 
     def set_name(self, name: str | None) -> None:
         """Name the person in all groups with ``names``, except where they have a different name."""

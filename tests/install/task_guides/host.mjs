@@ -40,7 +40,7 @@ async function run(path, page) {
   Object.assign(globalThis, { benRoom, guide: readFileSync(page, "utf8"), room });
   printed.length = 0;
   await import(path);
-  for (const one of [benNode, node]) for (const joined of await one.remembered()) await joined.leave();
+  for (const one of [benNode, node]) for (const joined of await one.remembered()) await joined.leave({ discard: true });
 }
 
 for await (const line of createInterface({ input: process.stdin })) {

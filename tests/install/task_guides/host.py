@@ -49,7 +49,7 @@ def run(path: str, page: str) -> None:
     }
     runpy.run_path(path, names)
     for joined in (*ben_node.remembered(), *node.remembered()):
-        joined.leave()
+        joined.leave(discard=True)
 
 
 printed: list[str] = []

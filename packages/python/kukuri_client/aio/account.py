@@ -7,7 +7,7 @@ from typing import Any, Literal
 
 from kukuri_client.aio.state import AsyncState, _Node
 from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval, removal_of
-from kukuri_client.rooms.notes import Noted, log_warning, warning_of
+from kukuri_client.rooms.notes import Noted, Preview, log_warning, preview_of, warning_of
 from kukuri_client.rooms.room import Listener
 
 
@@ -74,15 +74,18 @@ class AsyncAccount:
         """Let a ``held`` device get groups again."""
         await self._change("add", endpoint_id=device_id)
 
-    async def leave(self) -> Noted | None:
-        """Leave the account and keep the groups. Returns a warning in English, or None."""
-        note = warning_of(await self._change("leave"))
+    async def leave(self, *, discard: bool = False) -> Noted | None:
+        """Leave the account and keep the groups. Returns a warning in English, or None.
+
+        It fails with ``last_copy`` if that would erase a last key; ``discard`` insists.
+        """
+        note = warning_of(await self._change("leave", discard=discard))
         log_warning(note)
         return note
 
-    async def preview_leave(self) -> Noted | None:
+    async def preview_leave(self) -> Preview | None:
         """Return the warning that ``leave`` would give, and change nothing."""
-        return warning_of(await self._node._run(self._state.preview("leave")))
+        return preview_of(await self._node._run(self._state.preview("leave")))
 
     async def set_name(self, name: str | None) -> None:
         """Name the person in all groups with ``names``, except where they have a different name."""

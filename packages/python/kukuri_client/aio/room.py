@@ -11,7 +11,7 @@ from kukuri_client.rooms.base import RoomBase
 from kukuri_client.rooms.diagnosis import Diagnosis
 from kukuri_client.rooms.group import Invitation, Person
 from kukuri_client.rooms.node import NodeState
-from kukuri_client.rooms.notes import Noted
+from kukuri_client.rooms.notes import Noted, Preview
 from kukuri_client.rooms.queries import (
     LEFT_OUT,
     NOT_PRIVATE,
@@ -480,18 +480,18 @@ class AsyncRoom(RoomBase):
         return await self._node._run(self._state.group.withdraw(invitation_id))
 
     async def remove(
-        self, whom: str, *, device_only: bool = False, hide_messages: bool = False
+        self, whom: str, *, device_only: bool = False, hide_messages: bool = False, discard: bool = False
     ) -> Noted | None:
         """Remove a keeper, or a person by its id or that of a device. Return a warning in English, or None.
 
         With ``device_only``, the person's other devices stay. ``hide_messages`` also hides all that the
-        person wrote, even after an earlier removal.
+        person wrote, even after an earlier removal. Removing oneself takes ``discard`` as ``leave`` does.
         """
-        return await self._node._run(self._state.group.remove(whom, device_only, hide_messages))
+        return await self._node._run(self._state.group.remove(whom, device_only, hide_messages, discard))
 
     async def preview_remove(
         self, whom: str, *, device_only: bool = False, hide_messages: bool = False
-    ) -> Noted | None:
+    ) -> Preview | None:
         """Return the warning that ``remove`` would give, and change nothing."""
         params = {"endpoint_id": whom, "device_only": device_only, **flag("hide_messages", hide_messages)}
         return await self._node._run(self._state.group.preview("group.remove", **params))
@@ -538,7 +538,7 @@ class AsyncRoom(RoomBase):
         """
         return await self._node._run(self._state.group.set_role(whom, role))
 
-    async def preview_set_role(self, whom: str, role: Literal["admin", "member"]) -> Noted | None:
+    async def preview_set_role(self, whom: str, role: Literal["admin", "member"]) -> Preview | None:
         """Return the warning that ``set_role`` would give, and change nothing."""
         return await self._node._run(self._state.group.preview("group.set_role", endpoint_id=whom, role=role))
 
@@ -549,15 +549,16 @@ class AsyncRoom(RoomBase):
         """
         return await self._node._run(self._state.group.export_key(forget))
 
-    async def leave(self, *, remove_files: bool = False) -> Noted | None:
+    async def leave(self, *, discard: bool = False, remove_files: bool = False) -> Noted | None:
         """Leave for good and delete the history, with ``remove_files`` also the files in the store.
 
         This device then stops being a member of a group. To keep the history, close the node instead.
+        If that would lose something, it fails with ``last_copy`` and the room goes on; ``discard`` insists.
         Return a warning in English, or None.
         """
-        return await self._node._run(self._node._state.leave(self._state, remove_files))
+        return await self._node._run(self._node._state.leave(self._state, remove_files, discard))
 
-    async def preview_leave(self) -> Noted | None:
+    async def preview_leave(self) -> Preview | None:
         """Return the warning that ``leave`` would give as far as it is known now, and change nothing."""
         return await self._node._run(self._state.preview_leave())
 

@@ -125,6 +125,7 @@ class AccountState:
     """Follows the account once somebody wants to know. To its settings, it stands in for a room."""
 
     access = "private"
+    is_leaving = False
     is_lost = True  # Each write then goes through `call`, which finds the store.
     why_over: str | None = None
 

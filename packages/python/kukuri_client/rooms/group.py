@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Literal, Protocol
 
 from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit
-from kukuri_client.rooms.notes import Noted, noted, warning_of
+from kukuri_client.rooms.notes import Noted, Preview, noted, preview_of, warning_of
 from kukuri_client.rooms.queries import SCAN_S, flag
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.session import TIMEOUT_S, Json
@@ -226,9 +226,10 @@ class Group:
         """Withdraw an invitation, and return the sidecar's note."""
         return warning_of((yield from self._change("group.withdraw", invitation_id=invitation_id)))
 
-    def remove(self, whom: str, device_only: bool, hide_messages: bool) -> Steps[Noted | None]:
+    def remove(self, whom: str, device_only: bool, hide_messages: bool, discard: bool) -> Steps[Noted | None]:
         """Remove a person, a device or a keeper, and return the sidecar's note."""
         params = {"endpoint_id": whom, "device_only": device_only, **flag("hide_messages", hide_messages)}
+        params.update(flag("discard", discard))
         if hide_messages:
             return (yield from self.moderate("group.remove", **params))
         return warning_of((yield from self._change("group.remove", **params)))
@@ -260,10 +261,10 @@ class Group:
         """Make a person an admin or a member, and return the sidecar's note."""
         return warning_of((yield from self._change("group.set_role", endpoint_id=whom, role=role)))
 
-    def preview(self, method: str, **params: object) -> Steps[Noted | None]:
-        """Return the note of a dry run."""
+    def preview(self, method: str, **params: object) -> Steps[Preview | None]:
+        """Return the note and the reasons of a dry run."""
         told: Json = yield from self._room.call(method, **params, dry_run=True)
-        return warning_of(told)
+        return preview_of(told)
 
     def export_key(self, forget: bool) -> Steps[str]:
         """Return the key of this node's person."""

@@ -31,6 +31,7 @@ from kukuri_client.rooms.options import (
     join_params,
     settings,
 )
+from kukuri_client.rooms.queries import flag
 from kukuri_client.rooms.requests import REQUEST_TYPES
 from kukuri_client.rooms.room import Listener, RoomState
 from kukuri_client.rooms.settings import settings_of
@@ -78,7 +79,7 @@ class NodeState:
         self._turn = Turn()  # Events wait for a join, because they can come before the answer names the room.
         self._untold: deque[Tell] = deque()
         self._has_restarted, self._missed = False, 0
-        self._has_new_key = False
+        self._must_rejoin = False
         self._starts = self._restored = 0  # The second is the process that is known to have every room.
         self._heard = 0  # the process whose events are being read
         self._joins = 0
@@ -162,7 +163,7 @@ class NodeState:
                 return (yield from self._enter({**params, "topic_id": topic_id}, options))
             except (RpcError, TypeError, ValueError):
                 if topic_id not in self._rooms:  # A refused option must not leave behind a group.
-                    yield Call("topic.leave", {"topic_id": topic_id})
+                    yield Call("topic.leave", {"topic_id": topic_id, "discard": True})
                 raise
 
         return (yield from self._turn.take(work(create_params(options))))
@@ -211,6 +212,8 @@ class NodeState:
         if name == "room":
             _check_remembered(options)
             return self._arrivals.on(listener, options)
+        if options:
+            raise TypeError(f'on({name!r}) has no option {min(options)!r}: only "room" takes any')
         return self.account.on(listener) if name == "account" else self.switch.on(name, listener)
 
     def rejoin(self, room: RoomState, changes: Json) -> Steps[None]:
@@ -240,31 +243,45 @@ class NodeState:
                 yield from self.current_run()  # It raises if the sidecar does not come back.
                 yield from self._follow(room, loop)
 
-    def leave(self, room: RoomState, remove_files: bool) -> Steps[Noted | None]:
-        """Leave a room for good, and return the sidecar's note."""
+    def leave(self, room: RoomState, remove_files: bool, discard: bool) -> Steps[Noted | None]:
+        """Leave a room for good, and return the sidecar's note. A failure leaves the room as it was."""
+        params = {"topic_id": room.id, **flag("discard", discard)}
 
         def work() -> Steps[Noted | None]:
-            note: Noted | None = None
             if room.why_over == CLOSED:
                 LOG.warning("leave does nothing after close: leave the room first")
-            if self._rooms.get(room.id) is room:
-                self._rooms.pop(room.id).end("this room was left")
-                yield from room.streams.free()
-                try:
-                    left = yield Call("topic.leave", {"topic_id": room.id})
-                    room.note, note = None, warning_of(left)
-                    _note(room, note)
-                except RpcError as error:
-                    if error.kind != "unknown_topic":
-                        raise
-                if remove_files:
-                    yield Call("blob.clear", {"topic_id": room.id})
+            if self._rooms.get(room.id) is not room:
+                return None
+            note = warning_of((yield from self._ask_to_leave(room, params)))
+            if self._rooms.pop(room.id, None):  # The node may have been closed meanwhile.
+                room.end("this room was left")
+            room.note = None
+            _note(room, note)
+            yield from room.streams.free()
+            if remove_files:
+                yield Call("blob.clear", {"topic_id": room.id})
             return note
 
         yield from room.sending.pass_by()
         yield from room.shared.writing.pass_by()
         yield from self.settle(room)
         return (yield from self._turn.take(work()))
+
+    def _ask_to_leave(self, room: RoomState, params: Json) -> Steps[Json]:
+        room.is_leaving = True
+        try:
+            left: Json = yield Call("topic.leave", params)
+        except BaseException as error:  # a cancellation too
+            kind = error.kind if isinstance(error, RpcError) else None
+            if kind == "unknown_topic":
+                return {}
+            if kind != "last_copy":  # A leave that has failed halfway may have ended the cursors.
+                room.loops.release()
+                self._must_rejoin = True
+            raise
+        finally:
+            room.is_leaving = False
+        return left
 
     def _enter(self, params: Json, options: EntryOptions, *, is_own: bool = True) -> Steps[RoomState]:
         run = yield from self._restore()
@@ -353,7 +370,7 @@ class NodeState:
         elif event["type"] == "node.changed":
             # `identity.rotate` opens the topics anew, which ends their cursors and restarts their versions.
             if event["endpoint_id"] != self.id and self._heard == self._starts:
-                self.id, self._has_new_key = event["endpoint_id"], True
+                self.id, self._must_rejoin = event["endpoint_id"], True
                 self._drop_cursors()
         elif event["type"] == "topic.mismatch":  # It may come before the app has opened a remembered room.
             name = getattr(self._rooms.get(event["topic_id"]), "name", None) or event["topic_id"][:8]
@@ -419,7 +436,7 @@ class NodeState:
             room.requests.abort_all()
 
     def _must_recover(self) -> bool:
-        return bool(self._has_restarted or self._missed or self._has_new_key)
+        return bool(self._has_restarted or self._missed or self._must_rejoin)
 
     def _has_room(self, room: RoomState, is_live: bool) -> bool:
         return (len(self._untold) < MAX_UNTOLD and (not is_live or room.loops.has_room)) or self._is_closed
@@ -444,7 +461,7 @@ class NodeState:
                 return
             if self._must_recover():
                 has_restarted, missed = self._has_restarted, self._missed
-                self._has_restarted, self._missed, self._has_new_key = False, 0, False
+                self._has_restarted, self._missed, self._must_rejoin = False, 0, False
                 for room in list(self._rooms.values()):
                     yield from self._recover(room, has_restarted, missed)
                 self.account.shared.reload()
@@ -529,8 +546,8 @@ def _call_listener(told: Tell) -> Steps[None]:
 
 def _check_remembered(options: JoinOptions) -> None:
     names = RememberedOptions.__annotations__
-    for name in sorted(options.keys() - names.keys()):
-        LOG.warning("remembered has no option %r, and ignores it: use %s", name, ", ".join(names))
+    if unknown := options.keys() - names.keys():
+        raise TypeError(f"remembered has no option {min(unknown)!r}: use {', '.join(names)}")
 
 
 def _update(room: RoomState, params: Json, joined: Json) -> Steps[None]:

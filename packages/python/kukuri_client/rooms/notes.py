@@ -25,6 +25,12 @@ class Noted(str):
     notes: list[Note]
 
 
+class Preview(Noted):
+    """What a call would say. With any ``reasons``, it fails with ``last_copy`` unless it has ``discard``."""
+
+    reasons: list[str]
+
+
 def notes_of(told: Mapping[str, Any]) -> list[Note]:
     """Return the notes of a result."""
     return [Note(one["code"], one["message"], one["values"]) for one in told.get("notes") or ()]
@@ -40,6 +46,16 @@ def noted(text: str, told: Mapping[str, Any]) -> Noted:
 def warning_of(told: Mapping[str, Any]) -> Noted | None:
     """Return the ``note`` of a result."""
     return noted(told["note"], told) if told.get("note") else None
+
+
+def preview_of(told: Mapping[str, Any]) -> Preview | None:
+    """Return the result of a dry run, or None if there is nothing to ask the user."""
+    reasons = list(told.get("reasons", ()))
+    if not (reasons or told.get("note")):
+        return None
+    made = Preview(told.get("note") or f"this would lose a last copy: {', '.join(reasons)}")
+    made.notes, made.reasons = notes_of(told), reasons
+    return made
 
 
 def without(warning: Noted | None, code: str) -> Noted | None:

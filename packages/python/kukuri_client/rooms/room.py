@@ -19,7 +19,7 @@ from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.json_faults import require_json
 from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Host, Loops
-from kukuri_client.rooms.notes import Noted, warning_of, without
+from kukuri_client.rooms.notes import Noted, Preview, preview_of, without
 from kukuri_client.rooms.options import EntryOptions
 from kukuri_client.rooms.queries import SCAN_S, read_counts, read_pages, require_well_formed
 from kukuri_client.rooms.reader import Reader
@@ -120,6 +120,7 @@ class RoomState:
         self.names = LastingNames(self)
         self.joined_at: int | None = None
         self.settings: Settings | None = None
+        self.is_leaving = False  # the sidecar has been asked, and may still refuse
         self.is_lost = False  # its process has died, and the next has not been given the room yet
         self.cursor_name = ""
         self.is_own = False  # The app has it from `create` or `join`.
@@ -263,6 +264,7 @@ class RoomState:
         self, source: FilePath | bytes, name: str | None, fields: Mapping[str, Any], copy: bool | str
     ) -> Steps[tuple[Json, str]]:
         """Offer a file and announce it. Return it with the id of the message."""
+        require_json(dict(fields), "fields")
         file = yield from self.add(source, name, copy)
         sent = {field: value for field, value in file.items() if field != "copied"}
         message = yield from self.send({**fields, "file": sent}, keep=True)
@@ -358,8 +360,8 @@ class RoomState:
         if self.why_over:
             raise RuntimeError(self.why_over)
 
-    def preview_leave(self) -> Steps[Noted | None]:
-        """Return the note of a dry run. It counts the writes under way, as leaving waits for them."""
+    def preview_leave(self) -> Steps[Preview | None]:
+        """Return what a dry run says. It counts the writes under way, as leaving waits for them."""
         yield from self.sending.pass_by()
         yield from self.shared.writing.pass_by()
         self.require_joined()
@@ -370,10 +372,12 @@ class RoomState:
             if error.kind != "unknown_topic":
                 raise
             return None
-        return warning_of(told)
+        return preview_of(told)
 
     def call(self, method: str, **params: Any) -> Steps[Any]:
         """Call a method for this topic."""
+        if self.is_leaving:  # The leave would erase a write that got in beside it.
+            yield Until(lambda: not self.is_leaving)
         self.require_joined()
         if self.is_lost:  # A new process may know the topic, but has no cursor for what we send.
             yield from self._node.rejoin(self, {})

@@ -39,6 +39,7 @@ class Room(Protocol):
     """What the map needs of its room."""
 
     id: str
+    is_leaving: bool
     is_lost: bool
     why_over: str | None
     access: str

@@ -21,6 +21,7 @@ class Room(Protocol):
     """What the writes need of their room."""
 
     id: str
+    is_leaving: bool
     is_lost: bool
     why_over: str | None
 
@@ -73,7 +74,7 @@ class Writes:
             self._is_sending = False
 
     def _next_round(self) -> list[_Write]:
-        if self._is_sending or self._room.is_lost or self._room.why_over:
+        if self._is_sending or self._room.is_lost or self._room.is_leaving or self._room.why_over:
             return []
         writes, chars = [], 0
         for write in self._line[: 1 + MAX_AHEAD - _ahead.get(self._node, 0)]:
