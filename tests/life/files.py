@@ -270,7 +270,7 @@ class FileLife:
             await self._judge_private(number, file)
         for who in MEMBERS:
             if (await self._hosts[who].call("blob.usage"))["trash_bytes"]:
-                await self._hosts[who].call("topic.leave", topic_id=self._topic)
+                await self._hosts[who].call("topic.leave", topic_id=self._topic, discard=True)
                 await self._add_video(who, fits=True)
 
     async def _judge_private(self, number: int, file: PrivateFile) -> None:

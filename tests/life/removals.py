@@ -158,7 +158,7 @@ class RemovalLife:
     async def _leave(self, device: Device, members) -> None:
         if device is not self._owner:
             self.steps.append(f"{device.name} leaves")
-            await self._call(device, "topic.leave")
+            await self._call(device, "topic.leave", discard=True)
             device.has_joined = device.is_online = False
 
     async def _back_up(self, device: Device, members) -> None:

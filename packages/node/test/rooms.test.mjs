@@ -175,7 +175,7 @@ test("mistakes are named, and none of them joins a public room", LIMIT, async (t
   await assert.rejects(node.join((await room.invite()).slice(0, 40)), (error) => error.is("invalid_params"));
   assert.equal(await node.join(`"${await room.invite()}"\n`), room);
   assert.equal((await node.call("topic.list")).topics.length, 1);
-  await assert.rejects(room.send({ picture: Buffer.from("x") }), /"picture" holds bytes/);
+  await assert.rejects(room.send({ picture: Buffer.from("x") }), /has at .picture bytes/);
   await assert.rejects(room.send(), /cannot send undefined/);
   await assert.rejects(room.send("x".repeat(300_000)), /max_message_bytes.*blob\.add/s);
   await assert.rejects(room.send("x".repeat(2_000_000)), /blob\.add/);

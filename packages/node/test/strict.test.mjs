@@ -15,7 +15,7 @@ import { kukuri } from "../vite.mjs";
 
 const { nodes: [host], folder, close } = await startNodes(1);
 const { port1, port2 } = new MessageChannel();
-const served = serve(host, port1, { permissions: ["default", "talk", "groups"] });
+const served = serve(host, port1, { permissions: ["default", "talk", "groups", "files"] });
 after(() => served.close().then(() => port1.close()).then(close));
 await host.account.create();
 const NODES = { Node: host, "a page": await connect(port2) };

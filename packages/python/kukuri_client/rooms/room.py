@@ -26,7 +26,7 @@ from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, Requests
 from kukuri_client.rooms.settings import Settings
 from kukuri_client.rooms.state import LOG, SharedMap
-from kukuri_client.rooms.steps import Call, Steps, Turn
+from kukuri_client.rooms.steps import Call, Steps, Turn, Until
 from kukuri_client.rooms.streams import Node as StreamsNode
 from kukuri_client.rooms.streams import Streams
 from kukuri_client.rooms.untaken import Untaken
