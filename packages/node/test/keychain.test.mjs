@@ -27,7 +27,7 @@ test("an empty or malformed key starts nothing", async () => {
     await assert.rejects(Kukuri.open(options), isRefusal);
     await assert.rejects(Kukuri.restore("backup", options), isRefusal);
   }
-  for (const name of ["storage_key", "storageKeyHex"]) await assert.rejects(Kukuri.open({ app: "garden", binary: join(folder, "missing"), [name]: KEY }), isRefusal);
+  for (const name of ["storage_key", "storageKeyHex"]) await assert.rejects(Kukuri.open({ app: "garden", binary: join(folder, "missing"), [name]: KEY }), (error) => /has no option.*storageKey/.test(error.message) && !error.message.includes("5a5a"));
 });
 
 test("a page of Tauri is told that it cannot set a key", async () => {
