@@ -13,9 +13,9 @@ pytestmark = pytest.mark.e2e
 DIRECT = {**LOOPBACK, "relay": {"mode": "disabled"}}
 
 
-def refusal(host, call, *arguments):
+def refusal(host, call, *arguments, **options):
     with pytest.raises(RpcError) as caught:
-        host.do(call, *arguments)
+        host.do(call, *arguments, **options)
     assert caught.value.kind == "last_copy"
     return caught.value.details["reasons"]
 
@@ -50,8 +50,8 @@ def test_after_a_refusal_the_room_goes_on_also_through_a_restart(client, tmp_pat
                 pass
 
         assert host.do(ada.preview_leave).reasons == refusal(host, ada.leave) == ["last_admin"]
-        assert host.do(ada.preview_remove, ada.person).reasons == ["last_admin"]
-        assert refusal(host, ada.remove, ada.person) == ["last_admin"]
+        assert host.do(ada.preview_remove, host.node.id, device_only=True).reasons == ["last_admin"]
+        assert refusal(host, ada.remove, host.node.id, device_only=True) == ["last_admin"]
         probe("after a refusal")
         assert ben.request(host.node.id, "ask") == "answered"
         host.kill()

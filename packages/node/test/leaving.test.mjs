@@ -12,6 +12,7 @@ import { until } from "../testing/ports.mjs";
 import { killSidecar } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
+const DEVICE = { deviceOnly: true };
 const { nodes: [host, friend], close } = await startNodes(2);
 after(close);
 const refusedFor = (reason) => (error) => error.kind === "last_copy" && error.details.reasons.includes(reason);
@@ -57,11 +58,11 @@ test("after a refusal the room goes on in every window, also through a restart",
 
   for (const room of windows.slice(0, 2)) {
     assert.deepEqual((await room.previewLeave()).reasons, ["last_admin"]);
-    await assert.rejects(room.leave({ removeFiles: false }), refusedFor("last_admin"));
+    await assert.rejects(room.leave(), refusedFor("last_admin"));
     await probe(room, checks, "after a refusal");
   }
-  assert.deepEqual((await ada.previewRemove(ada.person)).reasons, ["last_admin"]);
-  await assert.rejects(ada.remove(ada.person), refusedFor("last_admin"));
+  assert.deepEqual((await ada.previewRemove(host.id, DEVICE)).reasons, ["last_admin"]);
+  await assert.rejects(ada.remove(host.id, DEVICE), refusedFor("last_admin"));
   assert.equal(await ben.request(host.id, "ask"), "answered");
   assert.equal(`${await once(dial(forward.port, "127.0.0.1"), "data")}`, "served");
 
@@ -78,7 +79,7 @@ test("after a refusal the room goes on in every window, also through a restart",
 
 test("a room goes on after any other failure of its leave", LIMIT, async (t) => {
   const room = await host.create("kept");
-  const reader = await windowOn(t, room, ["default"]);
+  const reader = await windowOn(t, room, ["default", "topic.join"]);
   const checks = [room, reader].map((one) => follow(t, one));
   await assert.rejects(reader.leave(), { kind: "not_allowed" });
   await assert.rejects(room.leave({ discard: "yes" }), { kind: "invalid_params" });
@@ -111,7 +112,7 @@ test("a write beside a leave is not accepted and then erased", LIMIT, async () =
 
 test("removing oneself and leaving the account take discard", LIMIT, async () => {
   const [ada] = await groupOf([host, friend]);
-  await ada.remove(ada.person, { discard: true });
+  await ada.remove(host.id, { ...DEVICE, discard: true });
   assert.equal(ada.standing, "removed");
   await host.account.create();
   assert.deepEqual((await host.account.previewLeave()).reasons, []);
