@@ -48,7 +48,8 @@ test("after a refusal the room goes on in every window, also through a restart",
   const ends = [];
   for (const room of windows) room.on("end", (end) => ends.push(end));
   const checks = windows.map((room) => follow(t, room));
-  const server = createServer((socket) => socket.end("served")).listen(0, "127.0.0.1");
+  // The kill below may reset a connection.
+  const server = createServer((socket) => socket.on("error", () => {}).end("served")).listen(0, "127.0.0.1");
   t.after(() => server.close());
   await once(server, "listening");
   await ada.expose("web", server.address().port);
@@ -64,7 +65,7 @@ test("after a refusal the room goes on in every window, also through a restart",
   assert.deepEqual((await ada.previewRemove(host.id, DEVICE)).reasons, ["last_admin"]);
   await assert.rejects(ada.remove(host.id, DEVICE), refusedFor("last_admin"));
   assert.equal(await ben.request(host.id, "ask"), "answered");
-  assert.equal(`${await once(dial(forward.port, "127.0.0.1"), "data")}`, "served");
+  assert.equal(`${await dial(forward.port, "127.0.0.1").toArray()}`, "served");
 
   const rejoined = Promise.all(windows.map((room) => new Promise((resolve) => room.on("rejoin", resolve))));
   killSidecar(host.sidecar.pid);
