@@ -94,7 +94,7 @@ def test_loops_hear_a_room_without_presence_one_that_a_call_has_left_and_the_las
     for name in ("left", "closed"):
         room = node.join(name, history=True)
         heard = room.messages()
-        node.call("topic.leave", topic_id=room.id)
+        node.call("topic.leave", topic_id=room.id, discard=True)
         node.join(name, history=True) if name == "left" else room.set_me({})
         room.send("last")
         room.send("words")

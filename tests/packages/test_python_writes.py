@@ -35,7 +35,7 @@ async def test_writes_keep_their_order_and_errors_through_a_cancellation_and_a_l
             if len(rounds) == 1:
                 writes[int(requests[0].params["key"])].cancel()
             if len(rounds) == 2:
-                await node.call("topic.leave", topic_id=room.id)
+                await node.call("topic.leave", topic_id=room.id, discard=True)
             await call_all(requests)
 
         node.sidecar._call_all = disturb

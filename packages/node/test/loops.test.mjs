@@ -98,7 +98,7 @@ test("loops hear a room without presence, one that a call has left, and the last
   for (const [name, end] of [["left", (room) => room.leave({ discard: true })], ["closed", () => node.close()]]) {
     const room = await node.join(name, { history: true });
     const heard = room.messages();
-    await node.call("topic.leave", { topic_id: room.id });
+    await node.call("topic.leave", { topic_id: room.id, discard: true });
     await node.join(name, { history: true });
     await room.send("last");
     await room.send("words");

@@ -39,7 +39,7 @@ test("writes at once keep their order and their own errors, with a schema that t
 test("writes that find the room gone are repeated in order, and a death fails only one round", LIMIT, async () => {
   const room = await node.join("gone", { state: true });
   const first = room.state.set("count", 100);
-  const left = first.then(() => node.call("topic.leave", { topic_id: room.id }));
+  const left = first.then(() => node.call("topic.leave", { topic_id: room.id, discard: true }));
   let writes = range(300).map((at) => room.state.set("count", at));
   await Promise.all([left, kinds(writes), ...writes.slice(2 * MAX_AHEAD + 2)]);
   assert.equal(await room.state.get("count"), 299);
