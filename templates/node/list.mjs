@@ -1,6 +1,7 @@
 import { Kukuri } from "kukuri-sidecar";
 
-const node = await Kukuri.open({ app: "__APP__", ephemeral: true });
+const person = process.env.PERSON ?? "me"; // Each person has a profile, which stores the list.
+const node = await Kukuri.open({ app: `__APP__-${person}` });
 const password = "__PASSWORD__";
 const room = await node.join("food", { password, state: true });
 

@@ -130,7 +130,7 @@ def test_two_lists_of_one_name_share_neither_app_nor_password(template: str, fil
     first, second = (
         new_files.project_files(new_files.TEMPLATES[template], "list", "")[file].decode() for _ in range(2)
     )
-    for pattern in (r'"list-\w+"', r'password = "\w{32}"'):
+    for pattern in (r"list-\w+", r'password = "\w{32}"'):
         assert re.search(pattern, first)[0] != re.search(pattern, second)[0]
 
 

@@ -143,18 +143,21 @@ def test_each_way_gives_command_program_and_client(installed: Installed, way: st
 
 @pytest.mark.long
 @pytest.mark.parametrize(("way", "apart_s"), [("build", 0), ("git", 0), ("git", 60)])
-def test_the_chats_of_node_and_python_share_a_room(installed: Installed, way: str, apart_s: int) -> None:
+def test_the_chats_of_node_and_python_share_a_room(
+    installed: Installed, tmp_path: Path, way: str, apart_s: int
+) -> None:
     assert max(lines_of(files(NODE)["chat.mjs"]), lines_of(files(PYTHON)["chat.py"])) <= 20
     first, second = installed(f"npm-{way}"), installed(f"pip-{way}")
     node = next(line for line in commands(NODE) if line.startswith("node chat.mjs Ada"))
     python = next(line for line in commands(PYTHON) if line.startswith("python chat.py Ben"))
     first.write({"rose.jpg": "a rose"})
     second.write({"tulip.jpg": "a tulip"})
-    with first.dht() as env, first.start(node, **env) as ada:
+    profiles = {"XDG_DATA_HOME": str(tmp_path)}
+    with first.dht() as env, first.start(node, **env, **profiles) as ada:
         ada.shows("here: [ 'Ada' ]")
         ada.type("こんにちは 👋\n/share rose.jpg")
         time.sleep(apart_s)
-        with second.start(python, PYTHONUNBUFFERED="1", **env) as ben:
+        with second.start(python, PYTHONUNBUFFERED="1", **env, **profiles) as ben:
             saved, *_ = ben.shows("saved: ", "heard: ['Ada', 'こんにちは 👋']", "here: ['Ben', 'Ada']")
             assert Path(saved).read_text() == "a rose"
             ben.type("ただいま\n/share tulip.jpg")
@@ -262,7 +265,7 @@ def test_the_root_package_exports_what_the_client_package_does() -> None:
 def test_the_example_of_the_readme_shares_its_list_with_a_second_copy(installed: Installed) -> None:
     project = installed("npm-build")
     project.write(files(README))
-    first, second = re.findall(r"`(node list.mjs \w+)`", README.read_text("utf-8"))
+    first, second = re.findall(r"`([\w= ]*node list.mjs \w+)`", README.read_text("utf-8"))
     with project.dht() as env, project.start(first, **env) as ada, project.start(second, **env) as ben:
         for terminal in (ada, ben):
             terminal.shows("[ 'milk', 'rice' ]")
