@@ -55,8 +55,8 @@ export declare function useBinding<R extends Room<any, any, any, any>, Opened ex
 export declare function useMarkRead(room: MaybeRoom, messages: readonly RoomMessage[], mark?: string, filters?: UnreadFilters): (list: object | null) => void;
 /** `run` does what the user has asked for, and says whether that worked. If not, it logs the error, and `problem` is its `userMessage` until the next run. */
 export declare function useAction(): { run: (action: () => unknown) => Promise<boolean>; problem: string };
-/** A function is called at each click. If it fails, the reason is shown and nothing is done. */
-export type Question = string | ReactElement | (() => string | ReactElement | Promise<string | ReactElement>);
+/** A function is called at each click. If it gives null, nothing is asked. If it fails, the reason is shown and nothing is done. */
+export type Question = string | ReactElement | (() => string | ReactElement | null | Promise<string | ReactElement | null>);
 /** What `Button` and `Form` ask before they act. */
 export interface Asking {
   /** The question, which is put in a `<dialog>`. */

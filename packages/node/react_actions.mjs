@@ -36,9 +36,19 @@ const alertOf = (problem) => problem && h("p", { role: "alert" }, problem);
 function useQuestion({ ask, answers }, run) {
   const [waiting, setWaiting] = useState(/** @type {{ onYes: () => unknown, question?: string | import("react").ReactElement } | null} */ (null));
   const id = useId();
+  /** @param {Extract<Api.Question, Function>} preview @param {() => unknown} onYes */
+  async function afterPreview(preview, onYes) {
+    let hasNoQuestion = false;
+    await run(async () => {
+      const question = await preview();
+      if (question === null) hasNoQuestion = true;
+      else setWaiting({ onYes, question });
+    });
+    if (hasNoQuestion) onYes();
+  }
   /** @param {() => unknown} onYes */
   function afterAsking(onYes) {
-    if (typeof ask === "function") run(async () => setWaiting({ onYes, question: await ask() }));
+    if (typeof ask === "function") void afterPreview(ask, onYes);
     else if (ask) setWaiting({ onYes });
     else onYes();
   }

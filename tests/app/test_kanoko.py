@@ -67,8 +67,7 @@ def join_private(one: Window, name: str, password: str | None = None, way: str =
 
 
 def leave(one: Window) -> None:
-    one.click("header.topic button")
-    one.wait_for("?", "header.topic button")
+    """Leave a topic of which others have everything, so that no question comes."""
     one.click("header.topic button")
     one.wait_for("this is you")
 

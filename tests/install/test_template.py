@@ -17,7 +17,7 @@ from peers.sidecar import ROOT
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 SCREENSHOTS = ROOT / ".cache/template"
-STORIES = ("admin", "member", "using", "unsaved", "pictures")
+STORIES = ("admin", "member", "using", "unsaved", "leave", "pictures")
 MAX_PICTURE_BYTES = 100_000
 
 
@@ -56,6 +56,10 @@ def test_the_pictures_of_the_manual_can_be_made(project: Path, tmp_path: Path) -
 
 def test_the_page_takes_everyday_input(project: Path) -> None:
     run(project, "using_page.mjs")
+
+
+def test_leaving_asks_only_if_something_would_be_lost(project: Path) -> None:
+    run(project, "leave_page.mjs")
 
 
 def test_the_page_says_when_nothing_can_be_saved(project: Path, tmp_path, monkeypatch) -> None:

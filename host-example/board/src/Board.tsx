@@ -2,7 +2,8 @@ import { useMessages, usePeople, useRoom, useSync } from "kukuri-sidecar/react";
 import { useState } from "react";
 
 import { Columns } from "./Columns";
-import { Confirm, Dialog, Notice, TextForm, Time, Title } from "./controls";
+import { Dialog, Notice, TextForm, Time, Title } from "./controls";
+import { Leave } from "./Leave";
 import type { BoardRoom } from "./model";
 import { Avatar, Name } from "./People";
 
@@ -24,8 +25,7 @@ export function Board({ room, isOffline }: { room: BoardRoom; isOffline: boolean
   const sync = useSync(room).data;
   const [showsActivity, setShowsActivity] = useState(false);
   const state = isOffline ? "offline" : sync?.state;
-  const question = `This deletes the board from your device.${board?.role === "owner" ? " You own it, so nobody can invite people afterwards." : ""}`;
-  const leave = <Confirm label="Leave board" question={question} onConfirm={() => room.leave({ removeFiles: true })} />;
+  const leave = <Leave room={room} />;
 
   if (error) return <Notice title="This board has stopped"><p role="alert">{error.message}</p></Notice>;
   if (!board) return null;

@@ -65,9 +65,9 @@ export class Talks {
     return this.join(name, { key: Array.from(key, (byte) => byte.toString(16).padStart(2, "0")).join("") });
   }
 
-  async leave(id: string) {
+  async leave(id: string, discard: boolean) {
     const { world } = this;
-    await (this.#rooms.get(id)?.leave({ removeFiles: true }) ?? call("topic.leave", { topic_id: id, remove_blobs: true }));
+    await (this.#rooms.get(id)?.leave({ removeFiles: true, discard }) ?? call("topic.leave", { topic_id: id, remove_blobs: true, discard }));
     this.#rooms.delete(id);
     if (this.#displayed?.id === id) this.display(null);
     const { messages, drafts, partners, privatePositions, members, unread, muted, gaps, positions, limits, catchUp, groups, personNames } = world;
@@ -332,8 +332,8 @@ export class Talks {
     });
     room.on("people", (people) => {
       if (this.#rooms.get(room.id) !== room) return;
-      const { standing, person, role, hasPersonKey, keepers, doubt, inDoubt, isLastAdmin } = room;
-      this.world.groups[room.id] = { standing, person, role, hasPersonKey, people, keepers, doubt, inDoubt, isLastAdmin, late };
+      const { standing, person, role, hasPersonKey, keepers, doubt, inDoubt } = room;
+      this.world.groups[room.id] = { standing, person, role, hasPersonKey, people, keepers, doubt, inDoubt, late };
       this.changed();
     });
     let naming: AbortController | undefined;

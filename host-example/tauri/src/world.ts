@@ -48,7 +48,7 @@ export interface Message {
   hops?: number | null;
 }
 
-export type Group = Pick<Room, "standing" | "person" | "role" | "hasPersonKey" | "people" | "keepers" | "doubt" | "inDoubt" | "isLastAdmin"> & {
+export type Group = Pick<Room, "standing" | "person" | "role" | "hasPersonKey" | "people" | "keepers" | "doubt" | "inDoubt"> & {
   /** Key: a device that is out, whose late writes have replaced values. Value: who has brought them. */
   late: Map<string, string>;
 };

@@ -25,6 +25,13 @@ test("a question that fails shows why, and leads to neither the dialog nor the a
   assert.deepEqual([find("[role=alert]").textContent, find("dialog"), action.mock.callCount()], ["No preview.", null, 0]);
 });
 
+test("a question that is null leads to the action at once", async (t) => {
+  const [{ find, show }, action] = [mount(t), t.mock.fn()];
+  await show(Button, { action, ask: async () => null });
+  await act(async () => find("button").click());
+  assert.deepEqual([find("dialog"), action.mock.callCount()], [null, 1]);
+});
+
 test("each key has its own draft, and a form works without a storage", async (t) => {
   const { find, show } = mount(t);
   const drafts = new Map([["one", "Beans"]]);

@@ -8,6 +8,7 @@ import { dot } from "./dot.ts";
 import { members } from "./group.ts";
 import { invitation, openInvitation } from "./invite.ts";
 import { joinForm } from "./join.ts";
+import { leaveQuestion } from "./leave.ts";
 import { accessOf, lock } from "./lock.ts";
 import { network } from "./network.ts";
 import { partners, privateNews } from "./partner.ts";
@@ -35,6 +36,7 @@ export function app(shell: Shell) {
       <p class="notice" role="status" ?data-shown=${shell.notice !== ""}>${shell.notice}</p>
     </main>
     ${page.at === "topic" ? around(shell, page.id) : nothing} ${invitation(shell)} ${privateTopic(shell)} ${members(shell)}
+    ${leaveQuestion(shell)}
   `;
 }
 

@@ -10,6 +10,7 @@ import { composer } from "./composer.ts";
 import { dot } from "./dot.ts";
 import { standing } from "./group.ts";
 import { kept, newestButton } from "./history.ts";
+import { leave } from "./leave.ts";
 import { accessOf, lock } from "./lock.ts";
 import { mutedList } from "./mute.ts";
 import { backLink, partnerHeader } from "./partner.ts";
@@ -32,15 +33,7 @@ export function talk(shell: Shell, id: string) {
   const isOut = isOutside(topic);
   const isAlone = topic?.standing ? !isOut && shell.group?.people.length === 1 : others + keepers === 0;
   const here = others ? words.topic.here(others) : topic?.standing || keepers ? words.topic.nobody : words.topic.searching;
-  // The owner's key is the group's, and leaving erases it.
-  const isLastKey = shell.group?.role === "owner" && shell.group.hasPersonKey;
   const unsigned = world.unsigned[id];
-  const leave = async () => {
-    if (!shell.confirms("leave")) return;
-    await shell.talks.leave(id);
-    await shell.live.look();
-    shell.go({ at: "welcome" });
-  };
   const header = html`
     <header class="topic">
       <div>
@@ -48,9 +41,7 @@ export function talk(shell: Shell, id: string) {
         ${topic ? access(shell, topic) : nothing}
         ${isOut ? nothing : html`<p>${here}${keepers ? ` · ${words.topic.keepers(keepers)}` : ""}</p>`}
       </div>
-      <button class="quiet" @click=${leave}>
-        ${shell.asked !== "leave" ? words.topic.leave : shell.group?.isLastAdmin ? words.group.lastAdmin : isLastKey ? words.group.leaveSure : words.topic.leaveSure}
-      </button>
+      <button class="quiet" @click=${() => leave(shell, id)}>${words.topic.leave}</button>
     </header>
   `;
   const hasLeft = person && shell.group?.people.every((one) => one.person !== person);

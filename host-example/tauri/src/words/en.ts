@@ -82,7 +82,6 @@ export const en = {
     revert: "Undo",
     exportKey: "Export my key",
     exported: "Copy this key to a safe place: whoever pastes it into “Join a topic” is you.",
-    lastAdmin: "Nobody can invite once you have left. Leave anyway?",
     excess: "Came by an invitation that was used too often. Check who this is.",
     unused: {
       member: (day: string) => `An invitation, open until ${day}`,
@@ -104,7 +103,18 @@ export const en = {
       device: "Whoever uses this first, within 7 days, reads and writes as you. Paste it into “Join a topic” on your other device, and give it to nobody else.",
     },
     onlyAdmins: "Only the owner and the admins of a group can invite.",
-    leaveSure: "Leave, and give up owning this group?",
+  },
+
+  leave: {
+    title: "Leave, and lose this?",
+    losses: {
+      unsent: "What you wrote last has reached nobody. To keep it, wait until somebody else is online.",
+      last_reader: "No other device can read this group, so all that is in it will be lost.",
+      last_admin: "Only this device can run the group. To keep that possible, first export your key or link another device.",
+    },
+    otherLoss: "Something that only this device has will be lost.",
+    stay: "Stay",
+    anyway: "Leave anyway",
   },
 
   private: {
@@ -143,7 +153,6 @@ export const en = {
     say: "Write something",
     send: "Send",
     leave: "Leave topic",
-    leaveSure: "Leave, and forget what was said here?",
     today: "Today",
     fate: { sending: "on its way", sent: "", waiting: "kept for whoever comes", lost: "reached nobody" },
     passed: ["✓ passed on", "Another device has it. That does not mean that it was read."],

@@ -3,7 +3,6 @@ import { Button, usePeople, useRoom } from "kukuri-sidecar/react";
 import { type Group, isAdmin } from "../model";
 import { useLeave } from "../shared/leave";
 import { labelOf } from "../shared/names";
-import { wordsOf } from "../shared/notes";
 import { Points } from "../shared/Points";
 import { Status } from "./Status";
 
@@ -12,11 +11,11 @@ type Props = { room: Group; title: string; onInvite: () => Promise<void> };
 export function Header({ room, title, onInvite }: Props) {
   const { role } = useRoom(room).data ?? room;
   const people = usePeople(room).data;
-  const leave = useLeave();
+  const { preview, leaveGroup } = useLeave();
 
   async function askLeave() {
-    const { notes } = await room.previewLeave();
-    return <Points text="Leave, and delete your copy?" points={wordsOf(notes)} />;
+    const { isLoss, points } = await preview(room);
+    return isLoss ? <Points text="Leave, and delete your copy?" points={points} /> : null;
   }
 
   const names = people.map(({ person, name }) => labelOf(people, person, name));
@@ -35,7 +34,7 @@ export function Header({ room, title, onInvite }: Props) {
           className="small"
           ask={askLeave}
           answers={{ yes: "Leave" }}
-          action={() => leave(room)}
+          action={() => leaveGroup(room)}
         >
           Leave
         </Button>

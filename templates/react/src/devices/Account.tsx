@@ -3,6 +3,7 @@ import { Button, Form, useAccount } from "kukuri-sidecar/react";
 
 import type { Connection } from "../model";
 import { Copy } from "../shared/Copy";
+import { useLeave } from "../shared/leave";
 import { wordsOf } from "../shared/notes";
 import { Points } from "../shared/Points";
 import { useTellNotes } from "../shared/tell";
@@ -20,20 +21,20 @@ export function Account({ node, info, link, onLink, onUnlock }: Props) {
   const { standing, unlocked, devices, notes } = info;
   const account = useAccount(node);
   const tellNotes = useTellNotes();
+  const { preview, leave } = useLeave();
 
   async function linkDevice(name: string) {
     onLink(await account.link({ name }));
   }
 
   async function askLeave() {
-    const { notes } = await account.previewLeave();
-    return (
-      <Points text="Leave the account? This device keeps its groups." points={wordsOf(notes)} />
-    );
+    const { isLoss, points } = await preview(account);
+    const text = "Leave the account? This device keeps its groups.";
+    return isLoss ? <Points text={text} points={points} /> : null;
   }
 
-  async function leave() {
-    tellNotes("Leaving the account:", await account.leave());
+  async function leaveAccount() {
+    tellNotes("Leaving the account:", await leave(account));
   }
 
   return (
@@ -76,7 +77,7 @@ export function Account({ node, info, link, onLink, onUnlock }: Props) {
           onSave={onUnlock}
         />
       )}
-      <Button ask={askLeave} answers={{ yes: "Leave the account" }} action={leave}>
+      <Button ask={askLeave} answers={{ yes: "Leave the account" }} action={leaveAccount}>
         Leave the account
       </Button>
     </>

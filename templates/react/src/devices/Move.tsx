@@ -80,7 +80,7 @@ export function MoveHere({ node, id }: Props) {
 export function FinishMove({ node, id }: Props) {
   const [setting] = useSettings<Moved>(node, settingOf(id)).data;
   const account = useAccount(node);
-  const leave = useLeave();
+  const { preview, leave, leaveGroup } = useLeave();
   const tell = useTell();
   const target = account.data?.devices.find((one) => one.id === setting?.author);
   if (!setting || target?.standing !== "active") return null;
@@ -96,10 +96,9 @@ export function FinishMove({ node, id }: Props) {
   async function ask(text: string, leavesAccount: boolean) {
     const points: string[] = [];
     for (const room of await movedRooms()) {
-      const { notes } = await room.previewLeave();
-      points.push(...wordsOf(notes).map((point) => `${room.name}: ${point}`));
+      points.push(...(await preview(room)).points.map((point) => `${room.name}: ${point}`));
     }
-    if (leavesAccount) points.push(...wordsOf((await account.previewLeave()).notes));
+    if (leavesAccount) points.push(...(await preview(account)).points);
     return <Points text={text} points={points} />;
   }
 
@@ -110,11 +109,11 @@ export function FinishMove({ node, id }: Props) {
       const isSame = (await lastPost(room, id)) === moved[room.id];
       if (!isSame) throw new Error(`You have written here since. ${REPEAT}`);
     }
-    await Promise.all(rooms.map(leave));
+    await Promise.all(rooms.map(leaveGroup));
     if (!leavesAccount)
       return tell(`The groups that are still listed here have not moved. ${REPEAT}`);
 
-    const { notes } = await account.leave();
+    const { notes } = await leave(account);
     tell("You have moved. Groups that are still listed here have not.", wordsOf(notes));
   }
 

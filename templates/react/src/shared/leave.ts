@@ -1,22 +1,53 @@
-import { userMessage } from "kukuri-sidecar/page";
+import type { Account } from "kukuri-sidecar/page";
+import { useState } from "react";
 
 import type { Group } from "../model";
 import { wordsOf } from "./notes";
-import { useTell } from "./tell";
+import { useTellNotes } from "./tell";
 
 export const draftKeyOf = (room: Group) => `draft/${room.id}`;
 export const publicLinkKeyOf = (room: Group) => `public-link/${room.id}`;
 
-/** The group is off the screen before leaving has ended, so even a failure becomes a notice. */
+/** The app's words for the reasons with which the sidecar refuses to leave. */
+const LOSSES: Record<string, string> = {
+  unsent: "Your latest changes have reached nobody, and will be lost.",
+  last_reader: "No other device can read this group, so all that is in it will be lost.",
+  last_admin:
+    "This device has rights or a key that no other has. To keep them, first add one under Devices.",
+};
+const OTHER_LOSS = "Something that only this device has will be lost.";
+
+type Leavable = Pick<Account, "leave" | "previewLeave"> & { id?: string };
+
+/** Show the user the `points` of `preview`. `leave` then accepts that loss, and no other. */
 export function useLeave() {
-  const tell = useTell();
-  return async (room: Group) => {
-    const points = await room.leave().then(
-      ({ notes }) => wordsOf(notes),
-      (error) => [userMessage(error)],
-    );
+  const tellNotes = useTellNotes();
+  // The reasons of the last preview, by the group's id. The account has no id.
+  const [shown] = useState(new Map<string | undefined, string[]>());
+
+  async function preview(what: Leavable) {
+    const { reasons, notes } = await what.previewLeave();
+    shown.set(what.id, reasons);
+    const losses = reasons.map((reason) => LOSSES[reason] ?? OTHER_LOSS);
+    // The words for `unsent` say this already.
+    const others = notes.filter(({ code }) => code !== "writes_unconfirmed");
+    return { isLoss: losses.length > 0, points: [...losses, ...wordsOf(others)] };
+  }
+
+  function leave(what: Leavable) {
+    return what.leave().catch((error) => {
+      // More may have come to be at stake while the question was open.
+      const wasShown = (reason: string) => shown.get(what.id)?.includes(reason);
+      if (error.kind !== "last_copy" || !error.details.reasons.every(wasShown)) throw error;
+      return what.leave({ discard: true });
+    });
+  }
+
+  async function leaveGroup(room: Group) {
+    tellNotes(`Leaving ${room.name ?? "the group"}:`, await leave(room));
     sessionStorage.removeItem(draftKeyOf(room));
     localStorage.removeItem(publicLinkKeyOf(room));
-    if (points.length > 0) tell(`Leaving ${room.name ?? "the group"}:`, points);
-  };
+  }
+
+  return { preview, leave, leaveGroup };
 }
