@@ -17,7 +17,7 @@ app: $(APP) ##* Kanoko, the example app: topics, people and what the network doe
 	@$(APP)
 
 app-test: $(CAN_PLOT) $(APP) $(BOARD) ## the plugin with the real sidecar, and the app driven headless: meet, talk, reload, be killed
-	@build/need.sh display
+	@build/need.sh display chromium
 	cd host-example/tauri && npm test
 	cd host-example/board && npm run build
 	CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)" cargo build --release --locked --quiet --all-targets --manifest-path host-example/Cargo.toml

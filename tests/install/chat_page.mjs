@@ -151,10 +151,12 @@ try {
   await answer("Delete");
   await row("Snow").waitFor({ state: "detached" });
 
-  // A reload stays in the older group. Leaving needs a yes.
+  // A reload stays in the older group. Leaving it as its only reader needs a yes.
   await click("Create or join");
   await type("Name of a new group", "Choir");
   await hasTitle("Choir");
+  await type("Your name", "Ada");
+  await field("Message").waitFor();
   await click("Leave");
   await click("Cancel");
   await click("Garden");
@@ -210,7 +212,7 @@ try {
   await type("Message", "Goodbye");
   await row("Goodbye").waitFor();
   await click("Leave");
-  await page.getByRole("dialog").getByText("some may be lost").waitFor();
+  await page.getByRole("dialog").getByText("have reached nobody").waitFor();
   await answer("Leave");
   await says("some may be lost");
   await page.screenshot({ path: "left.png" });

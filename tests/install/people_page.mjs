@@ -11,7 +11,6 @@ const field = (label) => page.getByLabel(label, { exact: true });
 const type = (label, text) => field(label).fill(text).then(() => field(label).press("Enter"));
 const click = (name, within = page) => within.getByRole("button", { name, exact: true }).click();
 const answer = (name) => click(name, page.getByRole("dialog"));
-const leave = () => click("Leave").then(() => answer("Leave"));
 const open = (name) => page.getByRole("tab", { name }).click();
 const row = (text) => page.locator(".row", { hasText: text });
 const asks = (text) => page.getByRole("dialog").getByText(text).waitFor();
@@ -55,7 +54,8 @@ try {
   await type("Your name", "Ada");
   assert.equal(await field("Message").inputValue(), "");
   await field("Message").fill("Only for the choir");
-  await leave();
+  await click("Leave");
+  await answer("Leave");
   await page.waitForFunction(() => !Object.values(sessionStorage).includes("Only for the choir"));
   await page.reload();
   assert.equal(await field("Message").inputValue(), "Beans\nPeas\nKale");
@@ -144,13 +144,13 @@ try {
   await field("Your name").waitFor();
   await shed.remove(adaNode.id);
   await page.getByText("You are not in this group").waitFor();
-  await leave();
+  await click("Leave");
   await page.getByRole("heading", { name: "Garden", level: 2 }).waitFor();
   await cemNode.setOffline(true);
   await click("+ Create or join");
   await type("Paste an invitation", invitations[1]);
   await page.getByText("Waiting for a member").waitFor();
-  await leave();
+  await click("Leave");
   await page.getByRole("heading", { name: "Garden", level: 2 }).waitFor();
   assert.deepEqual(browser.errors, []);
 } finally {
