@@ -26,5 +26,6 @@ test("the window may call every method that the page or its rooms name", () => {
   const named: string[] = methods.filter((method: string) => code.includes(method));
   for (const method of ["topic.history", "state.set", "topic.request", "blob.kept"]) assert.ok(named.includes(`"${method}"`));
   // Kanoko has no page for accounts, so its window must not change one.
-  assert.deepEqual(named.filter((method) => !granted.includes(method)), ['"account.create"', '"account.join"', '"account.link"', '"account.fetch"']);
+  const changes = ["create", "join", "link", "fetch", "remove", "leave"].map((verb) => `"account.${verb}"`);
+  assert.deepEqual(named.filter((method) => !granted.includes(method)), changes);
 });
