@@ -158,10 +158,9 @@ try {
   await answer(fresh, "Finish the move");
   await sees(fresh, "still listed here have not moved");
   assert.deepEqual(await left(), [["Shed"], "active"]);
-  await click(fresh, "Leave the account");
+  await click(fresh, "Give up the incomplete groups");
   await fresh.getByRole("dialog").getByRole("listitem").first().waitFor();
-  await click(fresh, "Cancel");
-  await confirm(fresh, "Give up the incomplete groups", "Leave the account");
+  await answer(fresh, "Leave the account");
   await field(fresh, "Name of this device").waitFor();
   assert.deepEqual(await left(), [["Shed"], null]);
   await freshNode.setOffline(true);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 
 import { withApp } from "./template_kit.mjs";
 
-const [UNSENT, LAST_READER, LAST_ADMIN] = [/have reached nobody/, /No other device can read/, /a key that no other has/];
+const [UNSENT, LAST_READER, LAST_ADMIN] = [/have reached nobody/, /No other device can read/, /a group's rights or key/];
 
 await withApp({ name: "leave" }, async ({ open, nodeOf }) => {
   const [ada, ben] = [await open("ada"), await open("ben")];
@@ -79,4 +79,18 @@ await withApp({ name: "leave" }, async ({ open, nodeOf }) => {
   await cem.press("Leave the account");
   await cem.field("Name of this device").waitFor();
   assert.equal((await cemNode.account.get()).standing, null);
+
+  // One that holds the only key of a group asks.
+  const shed = await cemNode.create("Shed");
+  await cemNode.account.create();
+  await cemNode.account.addRoom(shed.id);
+  await shed.leave({ discard: true });
+  await cem.press("Leave the account");
+  await asks(cem, LAST_ADMIN);
+  await cem.check("account");
+  await cem.answer("Cancel");
+  assert.equal((await cemNode.account.get()).standing, "active");
+  await cem.press("Leave the account");
+  await cem.answer("Leave the account");
+  await cem.field("Name of this device").waitFor();
 });

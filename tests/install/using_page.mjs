@@ -76,7 +76,7 @@ await withApp({ name: "using" }, async ({ open, nodeOf }) => {
   await ada.press("Leave");
   await page.getByRole("dialog").waitFor();
   const points = await page.getByRole("dialog").getByRole("listitem").allTextContents();
-  assert.deepEqual(points.toSorted(), ["Nobody can appoint or remove an admin again.", "Nobody can invite or remove people afterwards.", "Open invitations stop working (uses left: 1)."]);
+  assert.deepEqual(points.toSorted(), ["Nobody can appoint or remove an admin again.", "Nobody can invite or remove people afterwards.", "Only this device has a group's rights or key. To keep them, first add another device.", "Open invitations stop working (uses left: 1)."]);
   await ada.check("leave");
   await ada.press("Cancel");
 

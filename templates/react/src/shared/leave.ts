@@ -13,7 +13,7 @@ const LOSSES: Record<string, string> = {
   unsent: "Your latest changes have reached nobody, and will be lost.",
   last_reader: "No other device can read this group, so all that is in it will be lost.",
   last_admin:
-    "This device has rights or a key that no other has. To keep them, first add one under Devices.",
+    "Only this device has a group's rights or key. To keep them, first add another device.",
 };
 const OTHER_LOSS = "Something that only this device has will be lost.";
 
