@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from asyncio import CancelledError
 from collections.abc import Awaitable
-from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import UNSET, Meta, UnsetType
@@ -48,7 +46,6 @@ from kukuri_sidecar.rpc.registry import rpc
 if TYPE_CHECKING:
     from kukuri_sidecar.node.topics.publisher import Published
     from kukuri_sidecar.node.topics.turns import Turn
-    from kukuri_sidecar.wire.ids import TopicId
 
 
 class TopicLeaveParams(Params):
