@@ -250,7 +250,8 @@ export class Room {
     }, payload);
   }
 
-  async edit(id, fields) {
+  async edit(id, fields, options) {
+    checkOptions("edit", options, []);
     if (typeof id !== "string" || !isTable(fields)) throw new TypeError("edit takes a message's id, and an object with the fields that change");
     const params = { message_id: id, fields: decode(encode(fields, "an edit")) };
     return await this.#inOrder(async () => {
@@ -409,7 +410,8 @@ export class Room {
     return await this.#node.inTopic("topic.diagnose", { timeout_ms }, { timeoutMs: timeout_ms + ANSWER_MS });
   }
 
-  async retract(id) {
+  async retract(id, options) {
+    checkOptions("retract", options, []);
     await this.#backlog.add(this.#node.inTopic("topic.retract", { message_id: id }));
   }
 
@@ -454,8 +456,9 @@ export class Room {
     return { name: name ?? content.path?.split(/[\\/]/).at(-1) ?? "", size, hash, ticket, ...(files && { files }), ...(copied === false && { copied }) };
   }
 
-  removeFile(file) {
-    return removeFile(this.#node, file);
+  async removeFile(file, options) {
+    checkOptions("removeFile", options, []);
+    return await removeFile(this.#node, file);
   }
 
   async fileUsage() {
@@ -528,8 +531,9 @@ export class Room {
     return this.#group.invitations();
   }
 
-  withdraw(id) {
-    return this.#group.withdraw(id);
+  async withdraw(id, options) {
+    checkOptions("withdraw", options, []);
+    return await this.#group.withdraw(id);
   }
 
   remove(id, options) {

@@ -58,11 +58,13 @@ export class State {
     return this.#isFull;
   }
 
-  async set(key, value) {
+  async set(key, value, options) {
+    checkOptions("set", options, []);
     await this.#set([[checked(key), value]], ([entry]) => entry);
   }
 
-  async setMany(changes) {
+  async setMany(changes, options) {
+    checkOptions("setMany", options, []);
     if (typeof changes !== "object" || !(isTable(changes) || changes?.[Symbol.iterator])) throw new TypeError("setMany takes an object, a Map or pairs");
     const pairs = Array.from(Symbol.iterator in changes ? changes : Object.entries(changes), (pair) => {
       if (!Array.isArray(pair) || pair.length !== 2) throw new TypeError("setMany takes pairs of a key and a value");
@@ -72,7 +74,8 @@ export class State {
     if (note) warn(note);
   }
 
-  async delete(key) {
+  async delete(key, options) {
+    checkOptions("delete", options, []);
     await this.#shown([[key, null]], this.#write("state.delete", { key: checked(key) }));
   }
 

@@ -203,6 +203,22 @@ async def test_an_account_is_not_left_with_the_last_key_of_a_group(town, remedy)
     assert (await ada.laptop.call("account.get"))["standing"] is None
 
 
+@pytest.mark.parametrize("remedy", ["discard", "keeper", "device"])
+@in_town
+async def test_an_account_is_not_left_with_the_only_copy_of_its_settings(town, remedy):
+    ada = await founder(town)
+    await ada.laptop.call("account.create")
+    store = (await ada.laptop.call("account.get"))["store"]
+    await ada.laptop.call("state.set", topic_id=store, key=".kukuri/name", value_b64="AAAA")
+    assert (await ada.laptop.call("account.leave", dry_run=True))["reasons"] == []
+    await ada.laptop.call("state.set", topic_id=store, key="theme", value_b64="AAAA")
+    assert await refusal(ada.laptop, "account.leave") == ["unsent"]
+    assert (await ada.laptop.call("state.get", topic_id=store, key="theme"))["value_b64"] == "AAAA"
+    if remedy != "discard":
+        await link(town, ada, remedy)
+    await ada.laptop.call("account.leave", discard=remedy == "discard")
+
+
 @in_town
 async def test_removing_oneself_is_refused_like_a_leave_and_removing_others_is_not(town):
     ada = await founder(town)

@@ -8,31 +8,32 @@ from kukuri_sidecar.wire.ids import ID_BYTES
 
 
 class Keys:
-    """Each answer may wait up to 2 s for a neighbour to take what this device has written to the home."""
+    """A keeper publishes nothing, so it counts once it has all that this device has published."""
 
     def __init__(self, driver: NodeDriver) -> None:
         self._driver = driver
 
     async def is_elsewhere(self, room: bytes, person: bytes) -> bool:
         """Return whether another device or a keeper has the sealed key of this person."""
-        return await self._are_elsewhere({(bytes(room), bytes(person))})
+        persons = {(bytes(room), bytes(person))}
+        return self._are_elsewhere(persons, False) or self._are_elsewhere(persons, await self.is_home_sent())
 
-    async def has_last_copy(self) -> bool:
+    async def is_home_sent(self) -> bool:
+        """Wait up to 2 s for a neighbour to take what this device has written to the home."""
+        return await self._driver.home.topic.would_hand_over()
+
+    def has_last_copy(self, *, is_home_sent: bool) -> bool:
         """Return whether erasing the home erases a last key. The entry of a joined group has its own copy."""
         driver = self._driver
         keys = (one for one in driver.ledger.keys.values() if one.room not in driver.groups())
-        return not await self._are_elsewhere({(one.room, one.value[:ID_BYTES]) for one in keys})
+        return not self._are_elsewhere({(one.room, one.value[:ID_BYTES]) for one in keys}, is_home_sent)
 
-    async def _are_elsewhere(self, persons: set[tuple[bytes, bytes]]) -> bool:
-        driver, home = self._driver, self._driver.home.group
+    def _are_elsewhere(self, persons: set[tuple[bytes, bytes]], is_home_sent: bool) -> bool:
+        home = self._driver.home.group
         own_id, paper = home.device.endpoint_id, home.log.devices[:1]
         others = [key for key, one in home.roster.active.items() if key != own_id and one not in paper]
         lacking = persons.difference(*map(self._published_by, others))
-        if not lacking:
-            return True
-        # A keeper publishes nothing, so it counts once it has all that this device has published.
-        is_published = bool(others) and lacking <= self._published_by(own_id)
-        return is_published and await driver.home.topic.would_hand_over()
+        return not lacking or (is_home_sent and bool(others) and lacking <= self._published_by(own_id))
 
     def _published_by(self, device: bytes) -> set[tuple[bytes, bytes]]:
         entries = self._driver.written_by(device)

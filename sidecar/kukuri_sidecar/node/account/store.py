@@ -18,6 +18,7 @@ from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.state import MAX_KEY_BYTES
 
 PREFIX = b"app/"
+NAME_KEY = PREFIX + b".kukuri/name"  # The clients write it into each group too.
 STORE_BYTES = 1 << 20  # of keys and values
 _PAGE_ENTRIES = 1_000
 
@@ -53,6 +54,11 @@ class Store:
     def has_write_of(self, key: bytes) -> bool:
         """Return whether a write or a deletion of the key has arrived."""
         return self._state.has_write_of(PREFIX + key)
+
+    def has_settings(self) -> bool:
+        """Return whether there may be any besides the name. Raises StorageError."""
+        state = self._state
+        return not state.is_whole or any(one.key != NAME_KEY for one in entries_under(state, PREFIX))
 
     def write(self, changes: Changes) -> HostCall:
         """Commit and push a write, after the calls that wait. Raises why it cannot even wait."""

@@ -41,8 +41,12 @@ LAST_ADMIN = Loss(
 )
 OWNERS_KEY = Loss(
     "last_admin",
-    "the owner's key would be gone, and with it the right to appoint admins (export the key first, or let "
-    "your account bring it to another device or a keeper)",
+    "the owner's key would be gone, and with it the right to appoint admins (export the key with "
+    "`exportKey` or `group.export`, or let your account bring it to another device or a keeper)",
+)
+SETTINGS = Loss(
+    "unsent",
+    "no other device or keeper is known to hold the account's settings (let the account reach one)",
 )
 PERSONS_KEY = Loss(
     "last_admin",

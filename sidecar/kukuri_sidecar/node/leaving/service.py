@@ -153,7 +153,9 @@ class Leaving:
     async def leave_account(self, *, discard: bool, dry_run: bool) -> tuple[list[Note], list[LossReason]]:
         """Take this device out of its account. Raises ModeMismatch or StorageError."""
         account = self._accounts.require()
-        lost = [losses.PERSONS_KEY] if await account.keys.has_last_copy() else []
+        is_sent = await account.keys.is_home_sent()
+        lost = [losses.SETTINGS] if not is_sent and account.store.has_settings() else []
+        lost += [losses.PERSONS_KEY] if account.keys.has_last_copy(is_home_sent=is_sent) else []
         if not (discard or dry_run):
             losses.refuse(lost)
         return account.rehearse_leave() if dry_run else await self._accounts.leave(), losses.reasons_of(lost)
