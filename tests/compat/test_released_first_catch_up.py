@@ -2,8 +2,8 @@
 
 import pytest
 
+from kits.newcomer_kit import BUDGET, answers_at_once, fill, get, newcomer
 from sim.family import founder, guest, start
-from sim.test_first_catch_up import BUDGET, answers_at_once, fill, get, newcomer
 from sim.town.system import released_program
 from sim.town.town import in_town
 

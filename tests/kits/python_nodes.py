@@ -3,6 +3,7 @@
 import os
 import queue
 import signal
+import threading
 from contextlib import ExitStack, contextmanager
 from functools import partial
 
@@ -46,3 +47,9 @@ def opened(client, **given):
         else:
             node = Kukuri.open("restarts", **options)
         yield Driven(stack.enter_context(node), portal, downs)
+
+
+def listen(room, name, wanted=lambda value: True):
+    told = threading.Event()
+    room.on(name, lambda value: wanted(value) and told.set())
+    return told

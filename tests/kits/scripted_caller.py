@@ -27,7 +27,7 @@ async def add(device, data):
 
 async def private_room(town, laptop, **options):
     device = Device(laptop)
-    device.topic_id = await laptop.join(**town.new_room(), history={}, **options)
+    device.topic_id = await laptop.join(**town.new_room(), history={"hours": 24}, **options)
     return device
 
 

@@ -9,7 +9,7 @@ import anyio
 import pytest
 from kukuri_client import Kukuri, RpcError, Sent, aio
 
-from packages.test_python_rooms import ENV, listen
+from kits.python_nodes import ENV, listen
 from peers.sidecar import DEADLINE_S, LOOPBACK, command
 
 pytestmark = pytest.mark.e2e

@@ -6,7 +6,7 @@ import anyio
 import pytest
 from kukuri_client import Kukuri, RpcError, TestNetwork, aio
 
-from packages.test_python_rooms import ENV
+from kits.python_nodes import ENV
 from peers.sidecar import DEADLINE_S, command
 
 pytestmark = pytest.mark.e2e

@@ -14,6 +14,7 @@ from kukuri_client.rooms.seen import MAX_SESSIONS, Seen
 from kukuri_client.rooms.values import decode, encode
 
 from kits.folder_kit import read_folder, write_folder
+from kits.python_nodes import listen
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = pytest.mark.e2e
@@ -42,12 +43,6 @@ def pair(open_node, request):
     present(ada, "Ada", "Ben")
     present(ben, "Ada", "Ben")
     return ada, ben, two
-
-
-def listen(room, name, wanted=lambda value: True):
-    told = threading.Event()
-    room.on(name, lambda value: wanted(value) and told.set())
-    return told
 
 
 def present(room, *names):

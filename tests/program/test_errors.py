@@ -58,6 +58,7 @@ CONTRACT = {
     "duplicate_message": 1304,
     "access_mismatch": 1305,
     "unknown_message": 1306,
+    "last_copy": 1307,
     "member_absent": 1310,
     "no_handler": 1311,
     "handler_failed": 1312,

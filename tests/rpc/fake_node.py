@@ -56,7 +56,7 @@ class Topics:
         from kukuri_sidecar.node.topics.topics import Joined
 
         settings = TopicSettings(request.topic_id, request.name, request.mode or "auto", 4096)
-        return Joined(settings, TopicState.JOINED, 4057, created, None, False)
+        return Joined(settings, TopicState.JOINED, 4057, created, None, False, False)
 
     async def leave(self, topic_id: TopicId, **options: object) -> Any:
         from kukuri_sidecar.node.leaving.service import Outcome

@@ -106,6 +106,8 @@ def test_every_field_has_a_doc_line_and_a_plain_name() -> None:
 ONLY_IF_ASKED = {
     "TopicInviteResult": {"invitation_id", "expires_at_ms", "note", "notes"},
     "TopicLeaveResult": {"notes"},
+    "StateGetResult": {"partial"},
+    "StateListResult": {"partial"},
     "TopicCountResult": {"counts"},
     "TopicPublishResult": {"expires_in_ms"},
     "GroupSendPrivateResult": {"expires_in_ms"},

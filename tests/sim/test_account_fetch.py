@@ -144,7 +144,7 @@ async def test_an_obstacle_is_named(town, case, why):
         await old.call("group.remove", topic_id=topic, endpoint_id=new.id, device_only=True)
         await shows(new, diary="offered")
     elif case in ("history", "state"):
-        await new.call("topic.join", topic_id=topic, **{case: {"max_bytes": 4096}})
+        await new.call("topic.join", topic_id=topic, discard=True, **{case: {"max_bytes": 4096}})
         for key in "abc":
             await old.call("state.set", topic_id=topic, key=key, value_b64=b64(bytes(3000)))
             await say(old, topic, key * 3000)

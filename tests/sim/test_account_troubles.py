@@ -52,8 +52,8 @@ async def test_no_call_works_during_or_after_leaving(town):
 async def test_an_account_that_cannot_be_saved_says_so_and_is_not_left(town):
     ada = await start(town)
     await ada.call("account.create")
+    await group(ada, "notes")
     with blocked(ada._profile / "groups.json"):
-        await group(ada, "notes")
         await sleep(1)
         assert "not saved" in await get(ada, "note")
         with pytest.raises(StorageError):

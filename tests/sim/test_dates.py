@@ -3,19 +3,14 @@
 from asyncio import sleep
 from base64 import b64decode, b64encode
 
-import msgspec
 import pytest
 
+from kits.dates_kit import heard, listed, started
 from kukuri_sidecar.node.topics.dates import MAX_LEAD_MS
-from sim.town.stories import WAYS
 from sim.town.system import OURS, released_program
 from sim.town.town import run
 
 HISTORY = {"history": {"forever": True}}
-
-
-async def started(town, ahead_s=0.0, program=OURS):
-    return await town.laptop(WAYS["no DHT"], ahead_s=ahead_s, program=program).start()
 
 
 async def meet(town, host, *guests, topic_id=None, **options):
@@ -34,15 +29,6 @@ async def say(laptop, topic_id, text, method="topic.publish", **params):
     sent = await laptop.call(method, topic_id=topic_id, payload_b64=payload, **params)
     await sleep(1)
     return sent["author_time_ms"] - now_ms
-
-
-async def listed(laptop, topic_id):
-    messages = (await laptop.call("topic.history", topic_id=topic_id))["messages"]
-    return [b64decode(one["payload_b64"]).decode() for one in reversed(messages)]
-
-
-def heard(laptop, *types):
-    return [one for one in map(msgspec.to_builtins, laptop.events) if one["type"] in types]
 
 
 def test_an_answer_from_a_slow_clock_stands_after_its_question(seed):

@@ -1,12 +1,12 @@
 """A device does not call a key missing before the state has arrived, and does not refuse for ever."""
 
 from asyncio import create_task, gather, sleep
-from base64 import b64encode
 from random import Random
 
 import pytest
 
 from kits import account_kit
+from kits.newcomer_kit import BUDGET, SLOW, answers_at_once, fill, get, newcomer
 from kukuri_sidecar.errors import NotCaughtUp, UnknownTopic
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.backup.writing import back_up
@@ -15,35 +15,12 @@ from sim.family import founder, start
 from sim.town.internet import Line
 from sim.town.town import in_town
 
-BUDGET = b64encode(b"500").decode()
-SLOW = Line(down_kbit=4_000, round_trip_s=0.04)
 CRAWLING = Line(down_kbit=200, round_trip_s=0.04)
-
-
-async def fill(device, count=20):
-    """The budget is the oldest write, and so arrives last. Each further key takes 50 KB."""
-    await device.call("state.set", key="budget", value_b64=BUDGET)
-    for number in range(count):
-        await sleep(0.01)
-        value = b64encode(Random(number).randbytes(50_000)).decode()
-        await device.call("state.set", key=f"photo/{number:02}", value_b64=value)
 
 
 async def filled(town):
     await fill(ada := await founder(town))
     return ada
-
-
-async def newcomer(town, inviter, line=SLOW, **options):
-    invitation = (await inviter.call("topic.invite"))["invitation"]
-    device = await start(town, line=line)
-    device.topic_id = await device.laptop.join(invitation=invitation, **options)
-    assert (await device.call("group.wait"))["standing"] == "active"
-    return device
-
-
-async def get(device, key="budget", **options):
-    return (await device.call("state.get", key=key, **options))["value_b64"]
 
 
 async def refusal_s(town, device):
@@ -54,13 +31,6 @@ async def refusal_s(town, device):
         assert isinstance(error, NotCaughtUp)
         assert "`partial: true`" in error.message
     return town.now - began
-
-
-async def answers_at_once(town, device):
-    began = town.now
-    assert await get(device, "missing") is None
-    assert "partial" not in await device.call("state.list", limit=1)
-    assert town.now - began < 0.1
 
 
 async def stranded(town, count=1):

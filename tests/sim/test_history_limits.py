@@ -4,7 +4,7 @@ from asyncio import sleep
 
 import pytest
 
-from sim.test_dates import heard, listed, started
+from kits.dates_kit import heard, listed, started
 from sim.town.host import node
 from sim.town.keeper import keeper
 from sim.town.system import released_program
@@ -75,6 +75,8 @@ async def test_a_limit_of_a_day_stays_and_what_it_drops_unsent_is_reported(town,
     assert [one["state"] for one in heard(ada, "topic.published")][-3:] == ["expired"] * 3
 
 
+@pytest.mark.long
+@pytest.mark.last_release
 @in_town
 async def test_a_released_member_keeps_its_day_beside_newcomers_who_keep_all(town):
     old, ben = await started(town, program=released_program()), await started(town)
@@ -104,6 +106,8 @@ async def test_a_released_member_keeps_its_day_beside_newcomers_who_keep_all(tow
     assert (await join(old, **await ben.invite(named)))["history"]["hours"] == 24
 
 
+@pytest.mark.long
+@pytest.mark.last_release
 @in_town
 async def test_limits_that_a_release_has_saved_stay(town):
     ada = await started(town, program=released_program())

@@ -123,6 +123,7 @@ async def test_a_leave_warns_of_messages_under_a_former_key(town):
     identity.replace(node.history.disk.profile, type(old)(town.rng.randbytes(32)), [old])
     await ada.laptop.quit()
     ada.laptop._seed = None
+    (ada.laptop._profile / "host-key.id").unlink()
     await ada.laptop.start()
     await ada.laptop.join(topic="square", history={"forever": True}, max_message_bytes=1 << 18)
     assert ada.laptop.sidecar.node.context.secret.endpoint_id != old.endpoint_id

@@ -268,6 +268,7 @@ def test_hours_delete_older_messages_only_with_discard(tmp_path: Path, seed: int
             await ann.publish(joined["topic_id"], b"long ago", if_isolated="queue")
 
     run_town(write_two_days_ago, seed)
+    (tmp_path / "host-key.id").unlink()  # The town supplies the key, and `chat` makes its own.
     lower = (*CHAT, "--hours", "1", "--data-dir", str(tmp_path))
     kept = run(*lower)
     assert ("long ago" in kept.stdout, "add --discard" in kept.stderr) == (True, True)

@@ -108,7 +108,7 @@ test("looking starts no profile, resumes no room, and makes only plain reads", L
   const made = mock.calls.map((call) => call.arguments);
   assert.deepEqual(Object.keys(CALLS), [...READS, "diagnose", "offline"]);
   for (const [method] of made) assert.match(method, /\.(info|get|list|members|history|count)$/);
-  for (const [, params] of made) for (const name in params) assert.match(name, /^(topic_ids?|cursor|limit|search|before|prefix)$/);
+  for (const [, params] of made) for (const name in params) assert.match(name, /^(topic_ids?|cursor|limit|search|before|prefix|partial)$/);
   assert.equal((await ada.call("topic.list", { topic_ids: [topic_id] })).topics[0].state, "paused");
 });
 
