@@ -93,7 +93,7 @@ WITH_CHANGING_DEVICES = (
 
 @pytest.mark.parametrize("number", [0, 1, pytest.param(2, marks=pytest.mark.long)])
 def test_a_life_keeps_its_promises(number):
-    events, broken = tell(number)
+    events, broken, _ = tell(number)
     assert not broken, events
 
 
@@ -102,12 +102,38 @@ def test_a_life_with_unsaved_data_keeps_its_promises():
         for part in WITH_UNSAVED_DATA:
             await part(life)
 
-    events, broken = tell(0, script)
+    events, broken, _ = tell(0, script)
     assert not broken, events
+
+
+def test_a_leave_loses_no_write_and_a_refusal_ends():
+    async def script(life):
+        leaves, ada, club = life.leaves_in_trouble, life.ada, life.club
+        await life.happen(leaves, ada, room=club, trouble="outage", then="kill", kind="value")
+        await life.happen(leaves, ada, room=club, trouble="alone", then="pause", kind="retraction")
+        await life.happen(leaves, ada, room=club, trouble="offline", then="none", kind="value", discard=True)
+        await life.happen(life.leaves_with_a_guest, ada, room=club)
+
+    events, broken, counts = tell(0, script)
+    assert not broken, events
+    assert (counts["leaves"], counts["leaves with discard"]) == (4, 1)
+    assert counts["refusals"] >= 3
+
+
+def test_lower_limits_and_a_newcomers_default_destroy_nothing():
+    async def script(life):
+        await life.happen(life.lowers_limits, life.ada, room=life.club, share=0.1, then="pause")
+        await life.happen(life.lowers_limits, life.ada, room=life.club, share=0.5, at_keeper=True)
+        await life.happen(life.welcomes, life.ada, room=life.club, upset="suppliers go")
+
+    events, broken, counts = tell(0, script)
+    assert not broken, events
+    assert counts["lowerings that were held back"] == 2
+    assert counts["reads that were too early"]
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("script", WITH_CHANGING_DEVICES)
 def test_a_life_with_changing_devices_keeps_its_promises(script):
-    events, broken = tell(0, script)
+    events, broken, _ = tell(0, script)
     assert not broken, events

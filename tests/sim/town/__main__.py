@@ -67,11 +67,13 @@ def report_bad_lines(pool, seeds, is_verbose):
 
 
 def report_lives(pool, seeds, is_verbose):
-    failed = 0
-    for seed, (events, broken) in zip(seeds, pool.imap(lives.tell, seeds), strict=True):
+    failed, total = 0, Counter()
+    for seed, (events, broken, counts) in zip(seeds, pool.imap(lives.tell, seeds), strict=True):
         failed += bool(broken)
+        total.update(counts)
         if broken or is_verbose:
             print(f"seed {seed}: {broken or 'all is well'}\n{events}", flush=True)
+    print(", ".join(f"{name}: {number}" for name, number in sorted(total.items())))
     print(f"{len(seeds) - failed} of {len(seeds)} lives with accounts keep their promises")
     return not failed
 

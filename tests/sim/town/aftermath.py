@@ -32,12 +32,12 @@ class Aftermath:
     survivors: list
 
     @classmethod
-    def of(cls, device, room, claim, folder):
+    def of(cls, device, room, claim, folder, gone=()):
         """This does not yield, so no process can commit anything meanwhile."""
         survivors = [
             Survivor(one, Path(mkdtemp(dir=folder)) / "profile", dict(one.options))
-            for one in (*room.devices, room.keeper)
-            if one and one is not device
+            for one in (*room.devices, *room.guests, room.keeper)
+            if one and one is not device and one not in gone
         ]
         for one in survivors:
             shutil.copytree(one.laptop._profile, one.profile)

@@ -6,6 +6,8 @@ from base64 import b64decode
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
+PAUSES_S = (1, 1, 2, 4, 4, 8, 10, 15, 15, 30, 30)  # between a user's looks at something that is not ready
+
 
 class Broken(AssertionError):
     """The program has broken a promise."""
@@ -41,6 +43,7 @@ class Room:
         default_factory=lambda: defaultdict(set)
     )  # what each device has just written or retracted
     keeper: object = None
+    guests: list = field(default_factory=list)  # the devices that are members for one event
 
     @property
     def devices(self):
@@ -59,11 +62,25 @@ class Room:
             if other is not device:
                 texts.discard(text)
 
+    def leave(self, person, device):
+        """Give up no message or value, as a leave must have handed them over."""
+        shared = set(self.shared)
+        self.erase(person, device)
+        self.shared = shared
+
     def erase(self, person, device):
         """Give up what only this device had, as its user knows that it is gone."""
         self.seen[device], self.files[device] = set(), set()
         self.private[person] &= self.by_key[person].union(*(self.seen[one] for one in person.devices))
         self.shared &= set().union(*(self.seen[one] for one in self.devices))
+
+
+async def until_none(complaints, pauses_s=PAUSES_S):
+    for pause_s in pauses_s:
+        await sleep(pause_s)
+        if not (found := [one async for one in complaints()]):
+            return
+    raise Broken("; ".join(found))
 
 
 async def attempt(device, method, **params):
@@ -74,9 +91,9 @@ async def attempt(device, method, **params):
         return None
 
 
-async def read(device, room):
+async def read(device, room, **options):
     """Return the texts of all messages, private messages and values that a device shows."""
-    state = await attempt(device, "state.list", topic_id=room.id)
+    state = await attempt(device, "state.list", topic_id=room.id, **options)
     found = [one["value_b64"] for one in state["entries"]] if state else []
     for query in ({}, {"with_person": True}):
         while page := await attempt(device, "topic.history", topic_id=room.id, **query):

@@ -1,12 +1,14 @@
 """Random lives of two friends with accounts, who link, retire, lose and restore computers as the guides say.
 
 After each event they follow the advice of every note, and all that ``expectations`` has must come true.
-``mishaps`` has further events, and ``aftermath`` judges a device's word that all its changes are sent.
+``mishaps``, ``departures`` and ``defaults`` have further events. ``aftermath`` judges a leave, and a device's
+word that all its changes are sent.
 """
 
 import json
 from asyncio import gather, sleep
 from base64 import b64encode
+from collections import Counter
 from contextlib import asynccontextmanager
 from copy import copy
 from itertools import count
@@ -17,24 +19,25 @@ from kits.account_kit import get, members, standings, start_with_own_key
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.backup.restoring import restore
 from sim.town import expectations as expect
-from sim.town.expectations import Broken, Person, Room, attempt
+from sim.town.defaults import Defaults
+from sim.town.departures import Departures
+from sim.town.expectations import PAUSES_S, Broken, Person, Room, attempt, until_none
 from sim.town.mishaps import Mishaps
 from sim.town.town import memory_disk, run
 
-EVENTS = 4
+EVENTS = 5
 CONFIG = {"enable_dht": False, "relay": {"mode": "disabled"}}  # The other stories are about finding a way.
 MOST_DEVICES, MOST_ROOMS = 3, 4
 MANY_NOTES = 140  # over two pages of a sync
-PAUSES_S = (1, 1, 2, 4, 4, 8, 10, 15, 15, 30, 30)  # between a user's looks at something that is not ready
 ADVICE_AFTER_S = 8  # Most notes end by themselves, and an early unlock would hide those that do not.
 GLANCES = 0.3  # After this share of its everyday writes, a random life asks whether all is sent.
 
 
-class Life(Mishaps):
+class Life(Mishaps, Departures, Defaults):
     def __init__(self, town, folder):
         self.town, self.rng = town, town.rng
         self.people = self.ada, self.ben = Person("Ada"), Person("Ben")
-        self.rooms, self.told = [], []
+        self.rooms, self.told, self.counts = [], [], Counter()
         self.aftermaths, self.folder = [], folder  # The folder outlasts the town.
         self._is_random = False
         self._keychain = copy(town.rng)  # So a seed tells the same life with a release that cannot seal.
@@ -115,6 +118,8 @@ class Life(Mishaps):
             (1, self.crashes, {}),
             (1, self.opens_files, {}),
             *self._mishaps(person),
+            *self._departures(person),
+            *self._defaults(person),
         ]
         return [(event, options) for weight, event, options in weighted for _ in range(weight)]
 
@@ -146,8 +151,8 @@ class Life(Mishaps):
             await self._fetch(person, old, new)
             for room in self._rooms_of(person):
                 room.inherit(old, new)
-                await old.call("topic.leave", topic_id=room.id, discard=True)
-            await old.call("account.leave", discard=True)
+                await self._leave(old, room)
+            await old.call("account.leave")
             await person.devices.pop(0).quit()
 
     async def replaces_in_haste(self, person, many_notes=False):
@@ -209,7 +214,7 @@ class Life(Mishaps):
 
     async def rejoins_account(self, person):
         await self._get_keeper(person)
-        await (device := person.devices[0]).call("account.leave", discard=True)
+        await (device := person.devices[0]).call("account.leave")
         await device.call("account.join", secret=person.secret, bootstrap=[person.keeper.id])
         await self._enters(device, [])
         await self._release(person, device)
@@ -236,8 +241,8 @@ class Life(Mishaps):
         return room
 
     async def steps_out(self, person, room):
-        await (device := person.devices[0]).call("topic.leave", topic_id=room.id, discard=True)
-        room.erase(person, device)
+        await self._leave(device := person.devices[0], room)
+        room.leave(person, device)
         await sleep(self.rng.choice((0, 5)))
         await device.call("account.add", topic_id=room.id)
 
@@ -245,8 +250,8 @@ class Life(Mishaps):
         room.former_ids[person] = room.ids.pop(person)
         room.by_key[person].clear()
         for device in person.devices:
-            await device.call("topic.leave", topic_id=room.id, discard=True)
-            room.erase(person, device)
+            await self._leave(device, room)
+            room.leave(person, device)
             await sleep(self.rng.choice((0, 2)))
 
     async def returns(self, person, room):
@@ -431,10 +436,10 @@ class Life(Mishaps):
                 await self._share(person.devices[0], room, kind, has_file=False)
             await self._settle()
 
-    async def _share(self, device, room, kind, has_file):
+    async def _share(self, device, room, kind, has_file, key=None):
         text, data = await self._compose(device, room, kind, has_file)
         if kind == "value":
-            await device.call("state.set", topic_id=room.id, key=text, value_b64=data)
+            await device.call("state.set", topic_id=room.id, key=key or text, value_b64=data)
         else:
             published = await device.call(
                 "topic.publish", topic_id=room.id, payload_b64=data, if_isolated="queue", if_busy="wait"
@@ -479,7 +484,7 @@ class Life(Mishaps):
                 if (entry := shown.get(room.id, {})).get("status") != "in":
                     yield f"{device.name} is {entry.get('status')} in {room.name}: {entry.get('note')}"
 
-        await _until_none(complaints, (0.25,) * 8 + PAUSES_S)
+        await until_none(complaints, (0.25,) * 8 + PAUSES_S)
 
     async def _settle(self):
         advice_at = self.town.now + ADVICE_AFTER_S
@@ -499,7 +504,7 @@ class Life(Mishaps):
                             if "unlock" in note and self.town.now >= advice_at:
                                 await self._unlock(person, device)
 
-        await _until_none(complaints)
+        await until_none(complaints)
 
     async def _check_removals(self):
         async def complaints():
@@ -510,16 +515,8 @@ class Life(Mishaps):
                         yield f"the removal of {lost.name} stays pending in {room.name}"
 
         if self._pending:
-            await _until_none(complaints)
+            await until_none(complaints)
             self._pending.clear()
-
-
-async def _until_none(complaints, pauses_s=PAUSES_S):
-    for pause_s in pauses_s:
-        await sleep(pause_s)
-        if not (found := [one async for one in complaints()]):
-            return
-    raise Broken("; ".join(found))
 
 
 def _b64(text):
@@ -527,7 +524,7 @@ def _b64(text):
 
 
 def tell(seed, script=Life.live):
-    """Return the events of this seed's life, and the promise that it has broken or None."""
+    """Return the events of this seed's life, the promise that it has broken or None, and its counts."""
 
     async def story(town, folder):
         life, broken = Life(town, folder), None
@@ -543,6 +540,6 @@ def tell(seed, script=Life.live):
         with TemporaryDirectory(dir=memory_disk()) as folder:
             life, broken = run(story, seed, folder)
             losses = (one.loss(seed) for one in life.aftermaths)
-            return "\n".join(life.told), next(filter(None, losses), broken)
+            return "\n".join(life.told), next(filter(None, losses), broken), life.counts
     except Exception:  # A crash must not end the other lives, or hide its seed.
-        return "", format_exc()
+        return "", format_exc(), Counter()

@@ -90,15 +90,20 @@ class Mishaps:
     def _authors(self, person, room):
         return room.devices if room.owner is person else person.devices
 
-    @asynccontextmanager
-    async def _one_receiver(self, person, room, kind, at_keeper):
-        """Switch all others off, as one sound copy would hide a false word of the receiver."""
-        device = person.devices[0]
-        if at_keeper and not room.keeper:
+    async def _get_room_keeper(self, room):
+        if not room.keeper:
             room.keeper, owner = await self._buy(Person("Keeper")), room.owner.devices[0]
             invitation = (await owner.call("topic.invite", topic_id=room.id, role="keeper"))["invitation"]
             await room.keeper.call("topic.join", invitation=invitation, remember=True)
             await sleep(8)
+        return room.keeper
+
+    @asynccontextmanager
+    async def _one_receiver(self, person, room, kind, at_keeper):
+        """Switch all others off, as one sound copy would hide a false word of the receiver."""
+        device = person.devices[0]
+        if at_keeper:
+            await self._get_room_keeper(room)
         authors = self.rng.choices(self._authors(person, room), k=3 * (kind == "retraction"))
         doomed = [await self._share(one, room, "message", has_file=False) for one in authors]
         await self._settle()

@@ -252,7 +252,7 @@ class ModeratedGroup:
         device.asks_as = group.requests()[-1].person.hex()  # No call shows it before the approval.
 
     async def leave(self, device):
-        await self._act(device, "topic.leave", {"End": ("leave", device.who)}, discard=True)
+        await self._act(device, "topic.leave", {"End": ("leave", device.who)})
         self.devices.remove(device)
         device.held, device.files = set(), set()
 
