@@ -124,7 +124,7 @@ def test_lower_limits_and_a_newcomers_default_destroy_nothing():
     async def script(life):
         await life.happen(life.lowers_limits, life.ada, room=life.club, share=0.1, then="pause")
         await life.happen(life.lowers_limits, life.ada, room=life.club, share=0.5, at_keeper=True)
-        await life.happen(life.welcomes, life.ada, room=life.club, upset="suppliers go")
+        await life.happen(life.welcomes, life.ada, room=life.club, line="crawling", upset="suppliers go")
 
     events, broken, counts = tell(0, script)
     assert not broken, events

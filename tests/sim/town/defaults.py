@@ -1,13 +1,20 @@
 """Plain calls that must destroy nothing: a join with lower limits, and a newcomer's default for a key."""
 
+import json
 from asyncio import gather, sleep
+from base64 import b64encode
 
 from kukuri_sidecar.errors import NotCaughtUp
 from sim.town import expectations as expect
 from sim.town.expectations import Broken, Person, some, until_none
 from sim.town.internet import UNLIMITED, Line
 
-LINES = (UNLIMITED, Line(down_kbit=4_000, round_trip_s=0.04), Line(down_kbit=200, round_trip_s=0.3))
+LINES = {
+    "fast": UNLIMITED,
+    "slow": Line(down_kbit=4_000, round_trip_s=0.04),
+    "crawling": Line(down_kbit=200, round_trip_s=0.3),
+}
+PADDING_KEYS, PADDING_BYTES = "abcd", 50_000  # Newer values arrive first, and so hold up an older one.
 SHARES = (0.1, 0.5, 0.95, 1.0, 1.05, 1.3)  # of what is stored, as the limit may or may not delete
 UPSETS = ("none", "none", "kill", "suppliers go", "another newcomer")  # right after the admission
 
@@ -25,9 +32,10 @@ class Defaults:
             "at_keeper": self.rng.random() < 0.3,
             "then": self.rng.choice(("none", "quit", "kill", "pause")),
         }
+        welcome = {"line": self.rng.choice([*LINES]), "upset": self.rng.choice(UPSETS)}
         return [
             (5, self.lowers_limits, {"room": room} | lowering),
-            (5, self.welcomes, {"room": room, "upset": self.rng.choice(UPSETS)}),
+            (5, self.welcomes, {"room": room} | welcome),
         ]
 
     async def lowers_limits(self, person, room, share, at_keeper=False, then="none"):
@@ -52,12 +60,16 @@ class Defaults:
             named = ("forever", "max_bytes") if limits["forever"] else limits
             await device.call("topic.join", topic_id=room.id, history={name: limits[name] for name in named})
 
-    async def welcomes(self, person, room, upset="none"):
+    async def welcomes(self, person, room, line, upset="none"):
         """A newcomer's app gives a default to one key that all members have, and to one that is new."""
         old = await self._share(person.devices[0], room, "value", has_file=False)
+        padding = b64encode(json.dumps({"text": old, "padding": "x" * PADDING_BYTES}).encode()).decode()
+        for key in PADDING_KEYS:
+            await sleep(0.01)
+            await person.devices[0].call("state.set", topic_id=room.id, key=key, value_b64=padding)
         await self._settle()
-        count, line = 1 + (upset == "another newcomer"), self.rng.choice(LINES)
-        guests = await gather(*(self._guest(room, line) for _ in range(count)))
+        count = 1 + (upset == "another newcomer")
+        guests = await gather(*(self._guest(room, LINES[line]) for _ in range(count)))
         guest, are_away = guests[-1], upset in ("suppliers go", "another newcomer")
         self.counts["newcomers"] += 1
         away = [one for one in (*room.devices, room.keeper) if one and are_away]
@@ -75,6 +87,8 @@ class Defaults:
                     yield f"{guest.name} cannot read {key} in {room.name}"
 
         await until_none(complaints)
+        for key in PADDING_KEYS:
+            await person.devices[0].call("state.delete", topic_id=room.id, key=key)
         for one in guests:
             await self._leave(one, room)
             await self._send_off(one, room)

@@ -28,7 +28,7 @@ class Departures:
         """Return weighted choices, as in ``Life._choices``."""
         if not (rooms := self._rooms_of(person)):
             return []
-        who = {"room": self.rng.choice(rooms), "as_guest": len(person.devices) < 2 or self.rng.random() < 0.3}
+        who = {"room": self.rng.choice(rooms), "as_guest": self.rng.random() < 0.5}
         how = {
             "trouble": self.rng.choice(TROUBLES),
             "then": self.rng.choice(BREAKS),
@@ -42,7 +42,7 @@ class Departures:
         ]
 
     async def leaves_in_trouble(self, person, room, trouble, then, kind, as_guest=True, discard=False):
-        device = await self._guest(room) if as_guest else person.devices[0]
+        device = await self._leaver(person, room, as_guest)
         if trouble == "only a keeper":
             await self._get_room_keeper(room)
         doomed = await self._share(device, room, "message", has_file=False)
@@ -64,7 +64,7 @@ class Departures:
 
     async def leaves_with_a_guest(self, person, room, as_guest=True, are_alone=True):
         """Neither may count on the other, so the judge looks only at those who stay."""
-        pair = await self._guest(room), await self._guest(room) if as_guest else person.devices[0]
+        pair = await self._leaver(person, room, as_guest), await self._guest(room)
         away = [one for one in (*room.devices, room.keeper) if are_alone and one and one not in pair]
         await gather(*(one.quit() for one in away))
 
@@ -102,6 +102,15 @@ class Departures:
         await self._after_leaving(person, guest, room)
 
     # --- their steps ----------------------------------------------------------------------------------------
+
+    async def _leaver(self, person, room, as_guest):
+        """Her own computer can come back only if another of hers stays."""
+        if as_guest:
+            return await self._guest(room)
+        if len(person.devices) < 2:
+            await self.links(person)
+            await self._settle()
+        return person.devices[0]
 
     @asynccontextmanager
     async def _trouble(self, device, room, trouble):
