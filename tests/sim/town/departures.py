@@ -85,7 +85,8 @@ class Departures:
             await self._goes_on(device, room)
         await gather(*(one.start() for one in away))
         for device in staying:
-            await self._leaves_at_last(device, room)
+            await self._leaves_at_last(device, room, gone)
+            gone.append(device)
         for device in pair:
             await self._after_leaving(person, device, room)
 
@@ -154,9 +155,9 @@ class Departures:
         if not await self._tries_to_leave(device, room):
             await self._leaves_at_last(device, room)
 
-    async def _tries_to_leave(self, device, room, discard=False):
+    async def _tries_to_leave(self, device, room, discard=False, gone=()):
         if has_left := await self._asks_to_leave(device, room, discard):
-            self._has_left(device, room, [device], discard)
+            self._has_left(device, room, [device, *gone], discard)
         return has_left
 
     async def _asks_to_leave(self, device, room, discard=False):
@@ -189,9 +190,9 @@ class Departures:
             raise Broken(f"a refused leave has made {device.name} {standing} in {room.name}")
         await self._share(device, room, self.rng.choice(KINDS[:2]), has_file=False)
 
-    async def _leaves_at_last(self, device, room):
+    async def _leaves_at_last(self, device, room, gone=()):
         await self._waits_until_shown(device, room)
-        if not await self._tries_to_leave(device, room):
+        if not await self._tries_to_leave(device, room, gone=gone):
             raise Broken(f"{device.name} cannot leave {room.name}, although a member has everything")
 
     async def _waits_until_shown(self, device, room):
