@@ -132,6 +132,17 @@ def test_lower_limits_and_a_newcomers_default_destroy_nothing():
     assert counts["reads that were too early"]
 
 
+def test_a_device_returns_by_the_secret_although_its_leave_is_in_a_later_frame_of_the_log():
+    async def script(life):
+        await life.happen(life.links, life.ada)
+        for _ in range(5):  # Each removal lengthens the log by the shares of a new key.
+            await life._send_off(await life._guest(life.club), life.club)
+        await life.happen(life.steps_out, life.ada, room=life.club)
+
+    events, broken, _ = tell(0, script)
+    assert not broken, events
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("script", WITH_CHANGING_DEVICES)
 def test_a_life_with_changing_devices_keeps_its_promises(script):

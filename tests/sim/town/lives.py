@@ -503,6 +503,8 @@ class Life(Mishaps, Departures, Defaults):
                             yield f"{device.name} notes on {room.name if room else 'the account'}: {note}"
                             if "unlock" in note and self.town.now >= advice_at:
                                 await self._unlock(person, device)
+                                if "invited you again" in note:
+                                    await device.call("account.add", topic_id=topic_id)
 
         await until_none(complaints)
 

@@ -43,7 +43,9 @@ def note_groups(survey: Survey, leaving: Collection[bytes], returning: Collectio
             ledger.local.discard(room)
         if room in leaving or room in ledger.local:
             continue
-        if group and group.own and group.can_write:
+        # A log comes in several frames, and the End of an earlier stay must not pass for a new leave.
+        is_arriving = group and group.is_new and report and report.state == "waiting"
+        if group and group.own and group.can_write and not is_arriving:
             report = _report(survey, room, group.own, report or Report("in"))
             _seal_key(survey, room, group)
         elif report and group and has_removed(group, survey.own_id):
