@@ -118,7 +118,7 @@ class Defaults:
         return guest
 
     async def _dismiss(self, guest, room):
-        await self._unlock(room.owner, owner := room.owner.devices[0])
+        await self._unlock(room.owner, owner := room.owner.devices[-1])
         await owner.call("group.remove", topic_id=room.id, endpoint_id=guest.person_id)
 
     async def _send_off(self, guest, room):
@@ -126,7 +126,7 @@ class Defaults:
         await guest.quit()
 
         async def complaints():
-            owner = room.owner.devices[0]
+            owner = room.owner.devices[-1]  # The first one may have left with the guest.
             lists = await expect.attempt(owner, "group.members", topic_id=room.id)
             if not lists or lists["standing"] != "active":
                 yield f"{owner.name} is not in {room.name}"
