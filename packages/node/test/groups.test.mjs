@@ -184,7 +184,7 @@ test("a backup brings a group back", LIMIT, async (t) => {
   const garden = await lost.create("garden");
   await garden.state.set("rose", "red");
   const file = await garden.share(new Uint8Array(9));
-  await assert.rejects(lost.backup(path, { passwort: "thorn" }), { kind: "invalid_params" });
+  await assert.rejects(lost.backup(path, { passwort: "thorn" }), TypeError);
   assert.deepEqual((await lost.backup(path, { password: "thorn" })).warnings, []);
   await lost.close();
   await Kukuri.restore(path, { dataDir: join(folder, "found"), password: "thorn", command, env });
