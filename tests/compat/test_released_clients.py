@@ -14,6 +14,9 @@ from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = pytest.mark.long
 
+# These tests of the release leave with a last copy, which the changelog's step on `last_copy` refuses.
+LEAVING = "a member alone writes|so does a page of Tauri|only leave ends a group|a device in doubt is told"
+
 
 @pytest.mark.skipif(sys.platform != "linux", reason="a shell script stands for the program")
 @pytest.mark.parametrize("language", ["node", "python"])
@@ -28,8 +31,13 @@ def test_a_released_client_drives_our_sidecar(subject: str, language: str, tmp_p
     program.chmod(0o755)
     # Its long tests would start earlier releases.
     options = ["-m", "not long and not slow", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/inner"]
+    options += ["-k", "not test_a_member_alone_writes_reads_and_watches"]
     line = {
-        "node": ["node", f"packages/node/test/{subject}.test.mjs"],
+        "node": [
+            "node",
+            f"--test-name-pattern=^(?!<root>|{LEAVING})",
+            f"packages/node/test/{subject}.test.mjs",
+        ],
         "python": [sys.executable, "-m", "pytest", *options, f"tests/packages/test_python_{subject}.py"],
     }[language]
     env = {name: value for name, value in os.environ.items() if not name.startswith(("KUKURI_", "PYTEST_"))}

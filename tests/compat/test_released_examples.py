@@ -22,7 +22,11 @@ pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reaso
 
 # The examples that must fail, each with words from its upgrade step in CHANGELOG.md. For instance:
 # ("guides", "test_the_code_does_what_the_page_says[files-js]"): "`fetch` needs a limit",
-EXCEPTIONS: dict[tuple[str, str], str] = {}
+EXCEPTIONS: dict[tuple[str, str], str] = {
+    # The page's own code runs, but the release's test then leaves with unsent posts.
+    ("guides", "test_the_code_does_what_the_page_says[public-topics-js]"): "Leaving refuses to erase",
+    ("guides", "test_the_code_does_what_the_page_says[public-topics-py]"): "Leaving refuses to erase",
+}
 
 FROM_THE_RELEASE = (
     *("README.md", "docs", "packages/node/README.md", "packages/python/README.md"),

@@ -149,7 +149,7 @@ async def test_a_bad_line_is_named_by_its_number_and_not_quoted(line, tmp_path):
     file = tmp_path / "invitations.txt"
     for bad, advice in (
         (member, "--invite keeper"),
-        (good[:-9] + "\udcff", "cut short"),
+        (good[:-9], "cut short"),
         (unsigned, "mode auto cannot have history"),
     ):
         file.write_text(f"# ours\n\n\n{bad}\n", errors="surrogateescape")

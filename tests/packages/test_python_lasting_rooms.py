@@ -78,12 +78,13 @@ def test_remembered_keeps_the_name_and_limits_and_a_note_is_logged_once(open_nod
     with open_node(data_dir=tmp_path) as node:
         node.join("diary", key=KEY, remember=True, me={"name": "Ada"}, history={"max_messages": 5000})
     node = open_node(data_dir=tmp_path)
-    (room,) = node.remembered(history=True, pasword="x")
+    with pytest.raises(TypeError, match="'pasword'"):
+        node.remembered(history=True, pasword="x")
+    (room,) = node.remembered(history=True)
     weak = node.join("weak", key="0" * 64)
     restart(node, weak)
     assert (room.me, settings(node, room)["history"]["max_messages"]) == ({"name": "Ada"}, 5000)
-    unknown, note = warnings(caplog)
-    assert ("'pasword'" in unknown, note, room.note) == (True, weak.note, None)
+    assert (warnings(caplog), room.note) == ([weak.note], None)
 
 
 @pytest.mark.long
