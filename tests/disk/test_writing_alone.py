@@ -127,7 +127,8 @@ async def test_a_cancel_and_a_neighbour_during_the_commit_leave_the_answer_true(
         assert (await ada.answer(last))["state"] == "accepted"
         disk.fail(Fault.NONE)
         said = [b"three"] if fails else [b"one", b"two", b"three"]
-        assert await ben.wait_messages(topic, len(said)) == said
+        # Ben may fetch them before gossip brings them, and fetched messages come newest first.
+        assert sorted(await ben.wait_messages(topic, len(said))) == sorted(said)
         for host in (ada, ben):
             await reads(host, topic, b"hello", *said)
         await comes_true(lambda: followed(ada) == [b"hello", *said], "entries")

@@ -153,7 +153,8 @@ class Leaving:
     async def leave_account(self, *, discard: bool, dry_run: bool) -> tuple[list[Note], list[LossReason]]:
         """Take this device out of its account. Raises ModeMismatch or StorageError."""
         account = self._accounts.require()
-        is_sent = await account.keys.is_home_sent()
+        is_at_stake = account.store.has_settings() or account.keys.has_last_copy(is_home_sent=False)
+        is_sent = is_at_stake and await account.keys.is_home_sent()
         lost = [losses.SETTINGS] if not is_sent and account.store.has_settings() else []
         lost += [losses.PERSONS_KEY] if account.keys.has_last_copy(is_home_sent=is_sent) else []
         if not (discard or dry_run):
