@@ -32,6 +32,12 @@ FROM_THE_RELEASE = (
     *("README.md", "docs", "packages/node/README.md", "packages/python/README.md"),
     *("host-example/yjs/README.md", "tests/install", "packages/node/test"),
 )
+# The release's tests tidy up by leaving their groups, which is no part of an example.
+TIDYING = {
+    "tests/install/task_guides/host.mjs": ("joined.leave()", "joined.leave({ discard: true })"),
+    "tests/install/task_guides/host.py": ("joined.leave()", "joined.leave(discard=True)"),
+    "packages/node/test/hooks.test.mjs": (".leave()", ".leave({ discard: true })"),
+}
 BUILT = (".venv", ".cache", "dist", "packages/node_modules", "host-example/yjs/node_modules")
 INSTALLED = (
     "test_the_example_of_the_readme_shares_its_list_with_a_second_copy",
@@ -77,6 +83,8 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
             shutil.copytree(release / name, tree / name)
         else:
             shutil.copy(release / name, tree / name)
+    for name, (before, after) in TIDYING.items():
+        (tree / name).write_text((tree / name).read_text("utf-8").replace(before, after), "utf-8")
     for name in BUILT:
         (tree / name).symlink_to(ROOT / name)
     # .gitignore names only folders, and a clone with these links would build into our tree.

@@ -2,7 +2,7 @@
 
 import os
 import sqlite3
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 
 import anyio
 import pytest
@@ -11,7 +11,7 @@ from e2e.groups import bring, create, put, shows
 from e2e.hosts import join, until
 from e2e.kept_files import add, fetch, kept, naming, share
 from kits.freed_files import ROOM, SMALL, given_up, held, keeps_only, picture, say
-from peers.sidecar import node
+from peers.sidecar import RpcError, node
 from sim.devices import b64
 
 pytestmark = pytest.mark.anyio
@@ -27,7 +27,8 @@ async def test_nothing_goes_while_a_file_cannot_be_written(tmp_path, locked):
         spare = await given_up(ada, topic)
         with closing(sqlite3.connect(next(tmp_path.glob(locked)), timeout=20)) as other:
             other.execute("BEGIN IMMEDIATE")
-            await say(ada, topic, file)
+            with pytest.raises(RpcError, match="locked") if "history" in locked else nullcontext():
+                await say(ada, topic, file)
             await keeps_only(ada, file, spare)
 
 

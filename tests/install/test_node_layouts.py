@@ -65,10 +65,10 @@ def test_import_and_require_give_the_same_objects(npm: EmptyProject) -> None:
           console.log(...Object.keys(imported));
         });"""
     npm.write({"both.cjs": code})
-    assert (
-        npm.run("node both.cjs")
-        == "KeptSidecar Kukuri RpcError Sidecar SidecarClosed SidecarExit TestNetwork findSidecar tidyName\n"
-    )
+    assert npm.run("node both.cjs").split() == [
+        *("KeptSidecar", "Kukuri", "RpcError", "Sidecar", "SidecarClosed", "SidecarExit", "SidecarTooOld"),
+        *("TestNetwork", "findSidecar", "tidyName"),
+    ]
 
 
 @pytest.mark.parametrize(
