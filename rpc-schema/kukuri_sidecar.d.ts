@@ -110,8 +110,8 @@ export interface AccountLeaveResult {
   note: string | null;
   /** What the user should know, one item for each matter. */
   notes: Array<ResultNote>;
-  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. */
-  reasons: Array<"last_admin" | "last_reader" | "unsent">;
+  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. */
+  reasons: Array<"files" | "last_admin" | "last_reader" | "unsent">;
 }
 
 /** Params of `account.link`. */
@@ -266,6 +266,8 @@ export interface BlobAddParams {
   path?: string | null;
   /** Copy the file into the node's store, so that it may be changed or deleted. Default: false. */
   copy?: boolean;
+  /** true: leave out a folder's symbolic links, instead of failing with `file_error`. Default: false. */
+  skip_links?: boolean;
   /** Make a collection of a file and its name, as sendme expects. A folder always is one. Default: false. */
   collection?: boolean;
   /** Up to 750 KiB in standard base64, which the node stores. Default: null. */
@@ -516,6 +518,8 @@ export interface BlobUsageResult {
   stored_bytes: number;
   /** The size of the files that only a mirror holds. */
   mirrored_bytes: number;
+  /** The size of the spare copies that only other members have asked for. */
+  spare_bytes: number;
   /** The size of the files in the trash, which the other figures leave out. */
   trash_bytes: number;
 }
@@ -942,6 +946,8 @@ export interface Finding {
   remedy: string;
   /** The peers that it is about, if any. */
   peers: Array<string>;
+  /** With `files_unsent`: the newest of those files. */
+  files?: Array<string>;
 }
 
 /** Where a cursor begins. Without `past` and `after` it begins now. */
@@ -1281,8 +1287,8 @@ export interface GroupRemoveResult {
   note: string | null;
   /** What the user should know, one item for each matter. */
   notes: Array<ResultNote>;
-  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. */
-  reasons: Array<"last_admin" | "last_reader" | "unsent">;
+  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. */
+  reasons: Array<"files" | "last_admin" | "last_reader" | "unsent">;
 }
 
 /** Params of `group.replaced`. */
@@ -1590,6 +1596,8 @@ export interface LimitsConfig {
   connections_per_ip?: number;
   /** Disk space for copies, for blobs without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`. Default: 1073741824. */
   blob_store_bytes?: number;
+  /** Disk space for the spare copies that members of groups and private topics ask this device to hold, outside `blob_store_bytes`. At most half of it is downloaded in a day. 0: take none, as on a metered line. Default: 1073741824. */
+  spare_bytes?: number;
   /** Maximum number of DHT queries that wait for an answer at the same time. Default: 64. */
   dht_queries?: number;
 }
@@ -3280,8 +3288,8 @@ export interface TopicLeaveParams {
 export interface TopicLeaveResult {
   /** `left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
-  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. */
-  reasons: Array<"last_admin" | "last_reader" | "unsent">;
+  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. */
+  reasons: Array<"files" | "last_admin" | "last_reader" | "unsent">;
   /** A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key. */
   note?: string;
   /** The items of `note`, and absent with it. */
@@ -3658,8 +3666,10 @@ export interface TopicSyncResult {
   older: boolean;
   /** Number of messages in this node's history. */
   messages: number;
-  /** true unless another device or a keeper is known to hold every stored message and value that this device has written. Read marks do not count. */
+  /** true unless another device or a keeper is known to hold every stored message and value that this device has written, and every file that it has shared in them. Read marks do not count. */
   unsent: boolean;
+  /** Up to 100 such files: those that are being sent, then the newest. */
+  unsent_files: Array<UnsentFile>;
 }
 
 /** Catching up with the neighbours' histories has ended. Sent after the node reconnects, after each fetch that brought new messages, and when a field changes. */
@@ -3696,6 +3706,18 @@ export interface TopicUnfollowResult {
   was_open: boolean;
   /** Always true. Sidecars without the event `topic.caught_up` lack this field. */
   tells_caught_up: boolean;
+}
+
+/** A shared file that no other device is known to hold. */
+export interface UnsentFile {
+  /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
+  hash: string;
+  /** Size in bytes. */
+  size: number;
+  /** While it is `sending`, how much has arrived; otherwise 0. */
+  sent_bytes: number;
+  /** `sending`: a peer is downloading it. `waiting`: it waits for its turn or its receipt. The others say why it is stuck. `alone`: nobody who may hold it is connected. `no_room`: it exceeds the neighbours' limits or disks. `unopened`: the neighbours take no spare copies, so one must open it. `stalled`: they have not answered, lack its message, or have failed to download it. */
+  state: "alone" | "no_room" | "sending" | "stalled" | "unopened" | "waiting";
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
@@ -3748,7 +3770,7 @@ export interface ErrorDetails {
   duplicate_message: { message_id: string; [other: string]: unknown };
   access_mismatch: { access: string; [other: string]: unknown };
   unknown_message: { [other: string]: unknown };
-  last_copy: { reasons: Array<"unsent" | "last_reader" | "last_admin">; [other: string]: unknown };
+  last_copy: { reasons: Array<"unsent" | "files" | "last_reader" | "last_admin">; [other: string]: unknown };
   member_absent: { reason: string; [other: string]: unknown };
   no_handler: { [other: string]: unknown };
   handler_failed: { reason: string; [other: string]: unknown };
@@ -3955,11 +3977,11 @@ export interface Methods {
   "blob.get": { params: BlobGetParams; result: BlobGetResult };
   /** Ask a topic's keepers whether they hold a file, so that it can be fetched while no member is online. */
   "blob.kept": { params: BlobKeptParams; result: BlobKeptResult };
-  /** List the blobs that this node serves, and unfinished downloads. */
+  /** List the blobs that this node serves, and unfinished downloads. Spare copies are left out. */
   "blob.list": { params: BlobListParams; result: BlobListResult };
   /** Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays. */
   "blob.remove": { params: BlobRemoveParams; result: BlobRemoveResult };
-  /** Remove all blobs from a topic, or empty the trash. */
+  /** Remove all blobs and spare copies from a topic, or empty the trash. */
   "blob.clear": { params: BlobClearParams; result: BlobClearResult };
   /** Report the disk space that a topic's files use. A file in several topics counts towards each. */
   "blob.usage": { params: BlobUsageParams; result: BlobUsageResult };

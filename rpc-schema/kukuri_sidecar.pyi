@@ -120,8 +120,8 @@ class AccountLeaveResult(TypedDict, total=False):
     """Names the groups whose person's key is not stored here, and the links that end."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
-    reasons: Required[list[Literal["last_admin", "last_reader", "unsent"]]]
-    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
+    reasons: Required[list[Literal["files", "last_admin", "last_reader", "unsent"]]]
+    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
 
 class AccountLinkParams(TypedDict, total=False):
     """Params of `account.link`."""
@@ -262,6 +262,8 @@ class BlobAddParams(TypedDict, total=False):
     """Absolute path of a file or folder. Without `copy`, it must stay as it is."""
     copy: bool
     """Copy the file into the node's store, so that it may be changed or deleted."""
+    skip_links: bool
+    """true: leave out a folder's symbolic links, instead of failing with `file_error`."""
     collection: bool
     """Make a collection of a file and its name, as sendme expects. A folder always is one."""
     data_b64: str | None
@@ -490,6 +492,8 @@ class BlobUsageResult(TypedDict, total=False):
     """How much of `limits.blob_store_bytes` these files and unfinished downloads use."""
     mirrored_bytes: Required[int]
     """The size of the files that only a mirror holds."""
+    spare_bytes: Required[int]
+    """The size of the spare copies that only other members have asked for."""
     trash_bytes: Required[int]
     """The size of the files in the trash, which the other figures leave out."""
 
@@ -874,6 +878,8 @@ class Finding(TypedDict, total=False):
     """What to do, in English."""
     peers: Required[list[str]]
     """The peers that it is about, if any."""
+    files: list[str]
+    """With `files_unsent`: the newest of those files."""
 
 _FollowParams = TypedDict("_FollowParams", {"from": "list[str] | None"}, total=False)
 class FollowParams(_FollowParams, total=False):
@@ -1187,8 +1193,8 @@ class GroupRemoveResult(TypedDict, total=False):
     """The messages of `notes` in one text; null: there are none."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
-    reasons: Required[list[Literal["last_admin", "last_reader", "unsent"]]]
-    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
+    reasons: Required[list[Literal["files", "last_admin", "last_reader", "unsent"]]]
+    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
 
 class GroupReplacedParams(TypedDict, total=False):
     """Params of `group.replaced`."""
@@ -1470,6 +1476,8 @@ class LimitsConfig(TypedDict, total=False):
     """Maximum number of peers that call from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network. Proven members of a private topic do not count."""
     blob_store_bytes: int
     """Disk space for copies, for blobs without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`."""
+    spare_bytes: int
+    """Disk space for the spare copies that members of groups and private topics ask this device to hold, outside `blob_store_bytes`. At most half of it is downloaded in a day. 0: take none, as on a metered line."""
     dht_queries: int
     """Maximum number of DHT queries that wait for an answer at the same time."""
 
@@ -3039,8 +3047,8 @@ class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
     """`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run."""
-    reasons: Required[list[Literal["last_admin", "last_reader", "unsent"]]]
-    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
+    reasons: Required[list[Literal["files", "last_admin", "last_reader", "unsent"]]]
+    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
     note: str
     """A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key."""
     notes: list[ResultNote]
@@ -3392,7 +3400,9 @@ class TopicSyncResult(TypedDict, total=False):
     messages: Required[int]
     """Number of messages in this node's history."""
     unsent: Required[bool]
-    """true unless another device or a keeper is known to hold every stored message and value that this device has written. Read marks do not count."""
+    """true unless another device or a keeper is known to hold every stored message and value that this device has written, and every file that it has shared in them. Read marks do not count."""
+    unsent_files: Required[list[UnsentFile]]
+    """Up to 100 such files: those that are being sent, then the newest."""
 
 class TopicSyncedEvent(EventHeader, total=False):
     """Catching up with the neighbours' histories has ended. Sent after the node reconnects, after each fetch that brought new messages, and when a field changes."""
@@ -3425,6 +3435,17 @@ class TopicUnfollowResult(TypedDict, total=False):
     """false: the cursor was unknown, or had already ended."""
     tells_caught_up: Required[bool]
     """Always true. Sidecars without the event `topic.caught_up` lack this field."""
+
+class UnsentFile(TypedDict, total=False):
+    """A shared file that no other device is known to hold."""
+    hash: Required[str]
+    """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+    size: Required[int]
+    """Size in bytes."""
+    sent_bytes: Required[int]
+    """While it is `sending`, how much has arrived; otherwise 0."""
+    state: Required[Literal["alone", "no_room", "sending", "stalled", "unopened", "waiting"]]
+    """`sending`: a peer is downloading it. `waiting`: it waits for its turn or its receipt. The others say why it is stuck. `alone`: nobody who may hold it is connected. `no_room`: it exceeds the neighbours' limits or disks. `unopened`: the neighbours take no spare copies, so one must open it. `stalled`: they have not answered, lack its message, or have failed to download it."""
 
 AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicCaughtUpEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
@@ -3863,7 +3884,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["blob.list"], /, *, timeout_s: float = ..., **params: Unpack[BlobListParams]
     ) -> BlobListResult:
-        """List the blobs that this node serves, and unfinished downloads."""
+        """List the blobs that this node serves, and unfinished downloads. Spare copies are left out."""
     @overload
     def __call__(
         self, method: Literal["blob.remove"], /, *, timeout_s: float = ..., **params: Unpack[BlobRemoveParams]
@@ -3873,7 +3894,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["blob.clear"], /, *, timeout_s: float = ..., **params: Unpack[BlobClearParams]
     ) -> BlobClearResult:
-        """Remove all blobs from a topic, or empty the trash."""
+        """Remove all blobs and spare copies from a topic, or empty the trash."""
     @overload
     def __call__(
         self, method: Literal["blob.usage"], /, *, timeout_s: float = ..., **params: Unpack[BlobUsageParams]
@@ -4355,7 +4376,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["blob.list"], /, *, timeout_s: float = ..., **params: Unpack[BlobListParams]
     ) -> BlobListResult:
-        """List the blobs that this node serves, and unfinished downloads."""
+        """List the blobs that this node serves, and unfinished downloads. Spare copies are left out."""
     @overload
     async def __call__(
         self, method: Literal["blob.remove"], /, *, timeout_s: float = ..., **params: Unpack[BlobRemoveParams]
@@ -4365,7 +4386,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["blob.clear"], /, *, timeout_s: float = ..., **params: Unpack[BlobClearParams]
     ) -> BlobClearResult:
-        """Remove all blobs from a topic, or empty the trash."""
+        """Remove all blobs and spare copies from a topic, or empty the trash."""
     @overload
     async def __call__(
         self, method: Literal["blob.usage"], /, *, timeout_s: float = ..., **params: Unpack[BlobUsageParams]

@@ -1,6 +1,5 @@
 /** The calls behind a room's files. */
 import { isTable, requireJson } from "./payload.mjs";
-import { warn } from "./warnings.mjs";
 
 /** Returns the params of `topic.join` for the option `mirror`. */
 export function mirrorParams(option) {
@@ -17,17 +16,10 @@ export function requireFields(fields) {
   if (fields && !isTable(fields)) throw new TypeError("fields must be an object");
 }
 
-/** Adds a copy of the file if the store has room for one, and otherwise the file where it lies, unless `isRequired`. */
-export async function addCopy({ inTopic }, path, isRequired) {
-  try {
-    return await inTopic("blob.add", { path, copy: true });
-  } catch (error) {
-    const isFull = error.kind === "disk_full" || (error.kind === "limit_reached" && error.details.limit === "blob_store_bytes");
-    if (isRequired || !isFull) throw error;
-    const added = await inTopic("blob.add", { path });
-    warn(`the file was not copied, so it must stay where it is: ${error.message}`);
-    return { ...added, copied: false };
-  }
+/** Returns the result of `topic.sync` as a room gives it. */
+export function syncedOf({ unsent_files, ...rest }) {
+  const unsentFiles = unsent_files.map(({ hash, size, sent_bytes, state }) => ({ hash, size, sentBytes: sent_bytes, state }));
+  return { ...rest, unsentFiles };
 }
 
 /** Returns `node` with a `blob.add` that encrypts for one person. */

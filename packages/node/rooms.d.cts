@@ -329,13 +329,26 @@ export interface Synced {
   older: boolean;
   /** How many are stored. */
   messages: number;
-  /** True unless another device or a keeper is known to hold every stored message and value that this device has written. */
+  /** True unless another device or a keeper is known to hold every stored message and value that this device has written, and every file that it has shared in them. */
   unsent: boolean;
+  /** Up to 100 such files: those that are being sent, then the newest. */
+  unsentFiles: UnsentFile[];
+}
+
+export interface UnsentFile {
+  /** As in `SharedFile`. */
+  hash: string;
+  size: number;
+  /** While it is `sending`, how much has arrived; otherwise 0. */
+  sentBytes: number;
+  /**
+   * `sending` and `waiting` need only time. It is stuck if nobody who may hold it is connected (`alone`), if it exceeds the neighbours' limits (`no_room`),
+   * if they take no spare copies, so that one must open it (`unopened`), or if they have failed to download it (`stalled`).
+   */
+  state: "sending" | "waiting" | "alone" | "no_room" | "unopened" | "stalled";
 }
 
 export interface SharedFile {
-  /** Set by `add` and `share` if the copy has failed, so that the file must stay at its path. */
-  copied?: false;
   /** Chosen by the author: show it, but never use it as a path. */
   name: string;
   size: number;
@@ -642,11 +655,11 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   retract(id: string): Promise<void>;
   /** With `withId`, it also returns the id of the message, for `retract` and the event `delivery`. */
   share(source: Blob, options: BlobOptions & { fields?: object; withId: true }): Promise<{ file: SharedFile; id: string }>;
-  share(source: string | Uint8Array, options: { name?: string; fields?: object; copy?: boolean | "required"; withId: true }): Promise<{ file: SharedFile; id: string }>;
+  share(source: string | Uint8Array, options: { name?: string; fields?: object; copy?: boolean; skipLinks?: boolean; withId: true }): Promise<{ file: SharedFile; id: string }>;
   /** Copies a `File` or `Blob` into the store piece by piece, and sends `{ ...fields, file }`. */
   share(source: Blob, options?: BlobOptions & { fields?: object }): Promise<SharedFile>;
-  /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. A file that fits the store is copied there, unless `copy` is false. With `"required"`, one that does not fit is an error. */
-  share(source: string | Uint8Array, options?: { name?: string; fields?: object; copy?: boolean | "required" }): Promise<SharedFile>;
+  /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. It is copied into the store unless `copy` is false, and the call fails if it does not fit. A folder with a symbolic link needs `skipLinks`. */
+  share(source: string | Uint8Array, options?: { name?: string; fields?: object; copy?: boolean; skipLinks?: boolean }): Promise<SharedFile>;
   sharePrivate(person: string, source: Blob, options: BlobOptions & { fields?: object; withId: true }): Promise<{ file: SharedFile; id: string }>;
   sharePrivate(person: string, source: string | Uint8Array, options: { name?: string; fields?: object; withId: true }): Promise<{ file: SharedFile; id: string }>;
   /** Encrypts a file for one person of a group, and sends them `{ ...fields, privateFile }` as `sendPrivate` does. Its `ticket` holds the key. */
@@ -654,11 +667,11 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   sharePrivate(person: string, source: string | Uint8Array, options?: { name?: string; fields?: object }): Promise<SharedFile>;
   /** Offers a file as `share` does, but sends nothing. Put the result into the state or into a message. */
   add(source: Blob, options?: BlobOptions): Promise<SharedFile>;
-  add(source: string | Uint8Array, options?: { name?: string; copy?: boolean | "required" }): Promise<SharedFile>;
+  add(source: string | Uint8Array, options?: { name?: string; copy?: boolean; skipLinks?: boolean }): Promise<SharedFile>;
   /** Removes this device's copy from the room, but no file at a path of yours. Returns whether there was one. */
   removeFile(file: Pick<SharedFile, "hash">): Promise<boolean>;
   /** The disk space that the room's files use on this device. */
-  fileUsage(): Promise<{ files: number; storedBytes: number; mirroredBytes: number; trashBytes: number }>;
+  fileUsage(): Promise<{ files: number; storedBytes: number; mirroredBytes: number; spareBytes: number; trashBytes: number }>;
   /** Waits up to `timeoutMs` (30 s) until a keeper holds the file, and returns the keepers' most favourable answer. */
   kept(file: SharedFile, options?: { timeoutMs?: number }): Promise<"kept" | "wanted" | "dropped" | "unknown" | "no_keeper">;
   /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */
@@ -711,7 +724,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** Leaves for good and deletes the history; this device is then no longer a member of a group. To keep the history, close the node instead. It fails with `last_copy`, and the room goes on, if that would lose something; `discard` insists. `removeFiles` also frees the room's files in the store. */
   leave(options?: { discard?: boolean; removeFiles?: boolean }): Promise<Noted>;
   /** Returns what `leave` would say as far as it is known now, and changes nothing. */
-  previewLeave(): Promise<Preview>;
+  previewLeave(options?: { removeFiles?: boolean }): Promise<Preview>;
   /** `await using` ends the iterators and deletes nothing. It pauses the topic until the next `join`, unless that is remembered or open in another window. */
   [Symbol.asyncDispose](): Promise<void>;
 }

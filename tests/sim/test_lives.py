@@ -120,6 +120,21 @@ def test_a_leave_loses_no_write_and_a_refusal_ends():
     assert counts["refusals"] >= 3
 
 
+def test_a_file_outlives_its_authors_word_and_any_leave():
+    async def script(life):
+        ada, club = life.ada, life.club
+        await life.happen(life.meets_kills, ada, room=club, kind="file")
+        await life.happen(life.meets_a_full_keeper, ada, room=club)
+        await life.happen(
+            life.leaves_in_trouble, ada, room=club, trouble="full disk", then="kill", kind="file"
+        )
+
+    events, broken, counts = tell(0, script)
+    assert not broken, events
+    assert counts["files that a keeper has dropped"] == counts["refusals for files"] == 1
+    assert counts["files that were called sent"] >= 5
+
+
 def test_lower_limits_and_a_newcomers_default_destroy_nothing():
     async def script(life):
         await life.happen(life.lowers_limits, life.ada, room=life.club, share=0.1, then="pause")

@@ -48,6 +48,7 @@ from kukuri_client.rooms.values import (
     Sent,
     SentPrivate,
     Synced,
+    UnsentFile,
 )
 from kukuri_client.session import Json as Json
 from kukuri_client.state import State, Watch
@@ -108,6 +109,7 @@ __all__ = [
     "Synced",
     "TestNetwork",
     "UnreadableFile",
+    "UnsentFile",
     "Watch",
     "find_sidecar",
     "tidy_name",

@@ -328,7 +328,8 @@ class Room(RoomBase):
         *,
         name: str | None = None,
         fields: Mapping[str, Any] | None = None,
-        copy: bool | Literal["required"] = True,
+        copy: bool = True,
+        skip_links: bool = False,
         with_id: Literal[False] = False,
     ) -> Json: ...
 
@@ -339,7 +340,8 @@ class Room(RoomBase):
         *,
         name: str | None = None,
         fields: Mapping[str, Any] | None = None,
-        copy: bool | Literal["required"] = True,
+        copy: bool = True,
+        skip_links: bool = False,
         with_id: Literal[True],
     ) -> tuple[Json, str]: ...
 
@@ -349,16 +351,17 @@ class Room(RoomBase):
         *,
         name: str | None = None,
         fields: Mapping[str, Any] | None = None,
-        copy: bool | Literal["required"] = True,
+        copy: bool = True,
+        skip_links: bool = False,
         with_id: bool = False,
     ) -> Json | tuple[Json, str]:
         """Offer a file, or up to 750 KiB of bytes, and send ``{**fields, "file": file}``. Return ``file``.
 
-        A file that fits the sidecar's store is copied there, unless ``copy`` is false. One that does not
-        fit has ``"copied": False``, or with ``"required"`` is an error.
+        It is copied into the sidecar's store unless ``copy`` is false, and the call fails if it does not fit.
+        A folder with a symbolic link needs ``skip_links``.
         With ``with_id``, return ``file`` and the id of the message, which ``retract`` takes.
         """
-        file, message_id = self._node._run(self._state.share(source, name, fields or {}, copy))
+        file, message_id = self._node._run(self._state.share(source, name, fields or {}, copy, skip_links))
         return (file, message_id) if with_id else file
 
     @overload
@@ -400,17 +403,22 @@ class Room(RoomBase):
         return (file, message_id) if with_id else file
 
     def add(
-        self, source: FilePath | bytes, *, name: str | None = None, copy: bool | Literal["required"] = True
+        self,
+        source: FilePath | bytes,
+        *,
+        name: str | None = None,
+        copy: bool = True,
+        skip_links: bool = False,
     ) -> Json:
         """Offer a file as ``share`` does, but send nothing. Put the result into the state or a message."""
-        return self._node._run(self._state.add(source, name, copy))
+        return self._node._run(self._state.add(source, name, copy, skip_links))
 
     def remove_file(self, file: Mapping[str, Any]) -> bool:
         """Remove this device's copy, but no file at a path of yours. Return whether the room had one."""
         return self._node._run(self._state.remove_file(file))
 
     def file_usage(self) -> Json:
-        """Return the room's ``files``, ``stored_bytes``, ``mirrored_bytes`` and ``trash_bytes`` here."""
+        """Return ``files``, ``stored_bytes``, ``mirrored_bytes``, ``spare_bytes`` and ``trash_bytes``."""
         return self._node._run(self._state.file_usage())
 
     def kept(self, file: Mapping[str, Any], *, timeout_s: float = 30.0) -> str:
@@ -560,9 +568,9 @@ class Room(RoomBase):
         """
         return self._node._run(self._node._state.leave(self._state, remove_files, discard))
 
-    def preview_leave(self) -> Preview | None:
+    def preview_leave(self, *, remove_files: bool = False) -> Preview | None:
         """Return the warning that ``leave`` would give as far as it is known now, and change nothing."""
-        return self._node._run(self._state.preview_leave())
+        return self._node._run(self._state.preview_leave(remove_files))
 
 
 class Messages(Iterator[Message]):

@@ -1,10 +1,10 @@
-"""What would be left if one device were destroyed, and every other process were killed at that instant.
+"""What would be left if one device were destroyed, and every other one lost its power at that instant.
 
 The others' profiles are copied at the instant. After the life, they are started in a town of their own.
 """
 
-import shutil
 from asyncio import gather, sleep
+from base64 import b64decode
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import mkdtemp
@@ -29,10 +29,11 @@ class Aftermath:
     room: Room
     written: set
     retracted: set
+    files: set
     survivors: list
 
     @classmethod
-    def of(cls, device, room, claim, folder, gone=()):
+    def of(cls, device, room, claim, files, power, folder, gone=()):
         """This does not yield, so no process can commit anything meanwhile."""
         survivors = [
             Survivor(one, Path(mkdtemp(dir=folder)) / "profile", dict(one.options))
@@ -40,11 +41,10 @@ class Aftermath:
             if one and one is not device and one not in gone
         ]
         for one in survivors:
-            shutil.copytree(one.laptop._profile, one.profile)
+            power.copy(one.laptop._profile, one.profile)
         writes, claim = room.writes[device], f"at {device.town.now:.2f} s {device.name} {claim}"
-        return cls(
-            claim, device.town.unix_s, room, writes - room.retracted, writes & room.retracted, survivors
-        )
+        written, retracted = writes - room.retracted, writes & room.retracted
+        return cls(claim, device.town.unix_s, room, written, retracted, files - room.retracted, survivors)
 
     def loss(self, seed):
         """Return what the survivors lack, or None."""
@@ -64,10 +64,20 @@ class Aftermath:
             # A member that cannot read the room at all must not pass for one that has erased a message.
             can_read = all([await attempt(one, "topic.count", topic_id=self.room.id) for one in members])
             lost, back = self.written - shown, self.retracted & shown
+            lost |= {
+                f"the file of {one}" for one in sorted(self.files) if not await self._opens(members, one)
+            }
             if can_read and not lost and not back:
                 return None
         faults = [f"lose {some(lost)}"] * bool(lost) + [f"still show {some(back)}"] * bool(back)
         return f"{self.claim}, but without it the others {' and '.join(faults) or 'fail'} in {self.room.name}"
+
+    async def _opens(self, members, text):
+        for one in members:
+            params = {"topic_id": self.room.id, "ticket": self.room.tickets[text], "timeout_ms": 1_000}
+            if file := await attempt(one, "blob.get", **params):
+                return b64decode(file["data_b64"]).decode() == text
+        return False
 
     @staticmethod
     async def _start(town, survivor):

@@ -1,6 +1,7 @@
 """Leaves with default options, at bad moments, and their judges.
 
-- When a leave without ``discard`` succeeds, an ``Aftermath`` must find all of the leaver's writes.
+- When a leave without ``discard`` succeeds, an ``Aftermath`` must find all of the leaver's writes,
+  and all files of the event.
 - A refusal takes nothing away, and the device goes on writing.
 - Once a member that stays shows everything, the next leave works.
 """
@@ -17,7 +18,7 @@ from sim.town.system import full_disk
 
 TROUBLES = ("none", "offline", "outage", "alone", "others killed", "only a keeper", "full disk")
 BREAKS = ("none", "none", "quit", "kill", "pause")  # between the last write and the leave
-KINDS = ("message", "value", "retraction", "private message")
+KINDS = ("message", "value", "file", "retraction", "private message")
 SAVED_S = 3  # A kill before the commit would lose a message whether its author leaves or not.
 
 
@@ -32,7 +33,7 @@ class Departures:
         how = {
             "trouble": self.rng.choice(TROUBLES),
             "then": self.rng.choice(BREAKS),
-            "kind": self.rng.choice(KINDS[:3] if who["as_guest"] else KINDS),
+            "kind": self.rng.choice(KINDS[:4] if who["as_guest"] else KINDS),
             "discard": self.rng.random() < 0.15,
         }
         return [
@@ -48,8 +49,8 @@ class Departures:
         doomed = await self._share(device, room, "message", has_file=False)
         await self._waits_until_shown(device, room)
         async with self._trouble(device, room, trouble):
-            if discard or kind in ("message", "value"):
-                await self._share(device, room, "value" if kind == "value" else "message", has_file=False)
+            if discard or kind in KINDS[:3]:
+                await self._writes(device, room, kind if kind in KINDS[:3] else "message")
             elif kind == "retraction":
                 await self._retract(device, room, doomed)
             else:
@@ -74,7 +75,7 @@ class Departures:
 
         await until_none(complaints)
         for device in pair:
-            await self._share(device, room, self.rng.choice(KINDS[:2]), has_file=False)
+            await self._writes(device, room)
         await sleep(self.rng.choice(MOMENTS_S))
         have_left = await gather(*(self._asks_to_leave(one, room) for one in pair))
         gone = [one for one, has_left in zip(pair, have_left, strict=True) if has_left]
@@ -94,7 +95,7 @@ class Departures:
         """This refusal alone cannot end, as the group takes nothing more from the guest."""
         guest = await self._guest(room)
         async with self._trouble(guest, room, "offline"):
-            await self._share(guest, room, self.rng.choice(KINDS[:2]), has_file=False)
+            await self._writes(guest, room)
             await self._dismiss(guest, room)
             await sleep(5)
         await sleep(self.rng.choice((0, 20)))
@@ -103,6 +104,10 @@ class Departures:
         await self._after_leaving(person, guest, room)
 
     # --- their steps ----------------------------------------------------------------------------------------
+
+    async def _writes(self, device, room, kind=None):
+        kind = kind or self.rng.choice(KINDS[:3])
+        await self._share(device, room, kind, has_file=kind == "file")
 
     async def _leaver(self, person, room, as_guest):
         """Her own computer can come back only if another of hers stays."""
@@ -151,7 +156,7 @@ class Departures:
     async def _leave(self, device, room):
         """Leave among members who are online, perhaps right after a write."""
         if self._is_random and self.rng.random() < 0.4:
-            await self._share(device, room, self.rng.choice(KINDS[:2]), has_file=False)
+            await self._writes(device, room)
         if not await self._tries_to_leave(device, room):
             await self._leaves_at_last(device, room)
 
@@ -163,13 +168,16 @@ class Departures:
     async def _asks_to_leave(self, device, room, discard=False):
         shown = await expect.read(device, room, partial=True)
         try:
-            await device.call("topic.leave", topic_id=room.id, **({"discard": True} if discard else {}))
+            await device.call(
+                "topic.leave", topic_id=room.id, remove_blobs=True, **({"discard": True} if discard else {})
+            )
         except LastCopy as error:
-            if discard or error.details["reasons"] != ["unsent"]:
+            if discard or not {"unsent", "files"}.issuperset(error.details["reasons"]):
                 raise Broken(f"{device.name} cannot leave {room.name}: {error}") from error
             if lost := shown - room.retracted - await expect.read(device, room, partial=True):
                 raise Broken(f"a refused leave has cost {device.name} {some(lost)} in {room.name}") from error
             self.counts["refusals"] += 1
+            self.counts["refusals for files"] += "files" in error.details["reasons"]
             return False
         self.counts["leaves with discard" if discard else "leaves"] += 1
         return True
@@ -179,8 +187,13 @@ class Departures:
         room.guests = [one for one in room.guests if one not in gone]
         if discard:
             room.shared -= room.writes[device]
-        elif room.writes[device]:
-            self.aftermaths.append(Aftermath.of(device, room, "has left", self.folder, gone))
+            room.new_files.clear()
+        elif room.writes[device] or room.new_files:
+            files = set(room.new_files)
+            self.counts["files after a leave"] += len(files)
+            self.aftermaths.append(
+                Aftermath.of(device, room, "has left", files, self.power, self.folder, gone)
+            )
         room.writes[device].clear()
 
     async def _goes_on(self, device, room, is_paused=False):
@@ -188,7 +201,7 @@ class Departures:
             await device.call("topic.join", topic_id=room.id)
         if (standing := (await device.call("group.members", topic_id=room.id))["standing"]) != "active":
             raise Broken(f"a refused leave has made {device.name} {standing} in {room.name}")
-        await self._share(device, room, self.rng.choice(KINDS[:2]), has_file=False)
+        await self._writes(device, room)
 
     async def _leaves_at_last(self, device, room, gone=()):
         await self._waits_until_shown(device, room)

@@ -42,6 +42,7 @@ class Room:
     writes: dict = field(
         default_factory=lambda: defaultdict(set)
     )  # what each device has just written or retracted
+    new_files: dict = field(default_factory=dict)  # who has shared each file of this event, by its text
     keeper: object = None
     guests: list = field(default_factory=list)  # the devices that are members for one event
 

@@ -23,6 +23,7 @@ from sim.town.defaults import Defaults
 from sim.town.departures import Departures
 from sim.town.expectations import PAUSES_S, Broken, Person, Room, attempt, until_none
 from sim.town.mishaps import Mishaps
+from sim.town.power import Power
 from sim.town.town import memory_disk, run
 
 EVENTS = 5
@@ -34,8 +35,8 @@ GLANCES = 0.3  # After this share of its everyday writes, a random life asks whe
 
 
 class Life(Mishaps, Departures, Defaults):
-    def __init__(self, town, folder):
-        self.town, self.rng = town, town.rng
+    def __init__(self, town, folder, power):
+        self.town, self.rng, self.power = town, town.rng, power
         self.people = self.ada, self.ben = Person("Ada"), Person("Ben")
         self.rooms, self.told, self.counts = [], [], Counter()
         self.aftermaths, self.folder = [], folder  # The folder outlasts the town.
@@ -91,6 +92,7 @@ class Life(Mishaps, Departures, Defaults):
         """A device does not notice if another later loses its copy, as it may in any event."""
         for room in self.rooms:
             room.writes.clear()
+            room.new_files.clear()
 
     def _choices(self, person):
         def maybe(*names):
@@ -468,6 +470,7 @@ class Life(Mishaps, Departures, Defaults):
             file = await device.call("blob.add", topic_id=room.id, data_b64=_b64(text), **options)
             room.tickets[text] = file["ticket"]
             room.files[device].add(text)
+            room.new_files[text] = device
         for other in (*self._outsiders, *self.ada.devices, *self.ben.devices):
             if other not in room.devices:
                 room.barred[other].add(text)
@@ -529,13 +532,14 @@ def tell(seed, script=Life.live):
     """Return the events of this seed's life, the promise that it has broken or None, and its counts."""
 
     async def story(town, folder):
-        life, broken = Life(town, folder), None
-        try:
-            await life.begin()
-            await script(life)
-            await life.end()
-        except (Broken, SidecarError) as error:
-            broken = f"{type(error).__name__}: {error}"
+        with Power() as power:
+            life, broken = Life(town, folder, power), None
+            try:
+                await life.begin()
+                await script(life)
+                await life.end()
+            except (Broken, SidecarError) as error:
+                broken = f"{type(error).__name__}: {error}"
         return life, broken
 
     try:

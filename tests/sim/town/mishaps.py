@@ -8,7 +8,8 @@ from sim.town.aftermath import Aftermath
 from sim.town.expectations import Broken, Person
 from sim.town.system import full_disk
 
-KINDS = ("message", "message", "private message", "value", "retraction")
+KINDS = ("message", "file", "file", "private message", "value", "retraction")
+FULL_KEEPER_BYTES = 250  # two of the lives' files
 MOMENTS_S = (0, 0.02, 0.05, 0.1, 0.5, 2.2, 4)  # around a round trip, a commit and an unasked comparison
 PATIENCE_MS = 60_000
 
@@ -31,6 +32,7 @@ class Mishaps:
         return [
             (3, self.meets_a_full_disk, writing),
             (2, self.meets_kills, writing),
+            (2, self.meets_a_full_keeper, {"room": room}),
             (4, self.retracts, retracting),
             (2 * (len(room.ids) > 1), self.moves_with_unopened_files, {"room": room}),
         ]
@@ -51,10 +53,24 @@ class Mishaps:
             for _ in range(2):
                 await write()
                 await self._glances(device, room)
-                await receiver.kill()
+                await (self.power.cut(receiver) if kind == "file" else receiver.kill())
                 await self._asks(device, room)
                 await receiver.start()
                 await sleep(self.rng.choice(MOMENTS_S))
+
+    async def meets_a_full_keeper(self, person, room):
+        """Each further file displaces an earlier one, until the members are back."""
+        device, keeper = person.devices[0], await self._get_room_keeper(room)
+        await self._waits_until_sent(device, room, is_checked=False)
+        await keeper.call("topic.join", topic_id=room.id, mirror={"max_bytes": FULL_KEEPER_BYTES})
+        async with self._trouble(device, room, "only a keeper"):
+            for _ in range(self.rng.randint(3, 4)):
+                await self._share(device, room, self.rng.choice(("message", "value")), has_file=True)
+                await self._glances(device, room)
+                await sleep(0.01)
+            self.counts["files that a keeper has dropped"] += not await self._asks(device, room, 8_000)
+        await self._waits_until_sent(device, room)
+        await keeper.call("topic.join", topic_id=room.id, mirror={})
 
     async def retracts(self, person, room, author, how):
         """``author`` is this computer, her other one, or a member's if she owns the group."""
@@ -94,7 +110,7 @@ class Mishaps:
         if not room.keeper:
             room.keeper, owner = await self._buy(Person("Keeper")), room.owner.devices[0]
             invitation = (await owner.call("topic.invite", topic_id=room.id, role="keeper"))["invitation"]
-            await room.keeper.call("topic.join", invitation=invitation, remember=True)
+            await room.keeper.call("topic.join", invitation=invitation, remember=True, mirror={})
             await sleep(8)
         return room.keeper
 
@@ -114,11 +130,12 @@ class Mishaps:
             elif kind == "private message":
                 await self._write_privately(person, room, room.has_removed, device=device)
             else:
-                await self._share(device, room, kind, has_file=False)
+                await self._share(device, room, kind, has_file=kind == "file")
 
         others = [one for one in room.devices if one is not device]
         receiver = room.keeper if at_keeper else self.rng.choice(others)
         away = [one for one in (*others, room.keeper) if one and one is not receiver]
+        await self._waits_until_sent(device, room, is_checked=False)  # A private file needs its receiver.
         await gather(*(one.quit() for one in away))
         await self._waits_until_sent(device, room, is_checked=False)
         yield device, receiver, write
@@ -152,5 +169,7 @@ class Mishaps:
     def _destroy(self, device, room, claim):
         has_reader = len(room.devices) > 1 or not room.keeper  # Only a member can show what a keeper holds.
         if room.writes[device] and has_reader:
-            self.aftermaths.append(Aftermath.of(device, room, claim, self.folder))
+            files = {text for text, author in room.new_files.items() if author is device}
+            self.counts["files that were called sent"] += len(files)
+            self.aftermaths.append(Aftermath.of(device, room, claim, files, self.power, self.folder))
             room.writes[device].clear()  # A second look at the same writes would cost as much again.

@@ -109,6 +109,7 @@ export const en = {
     title: "Leave, and lose this?",
     losses: {
       unsent: "What you wrote last has reached nobody. To keep it, wait until somebody else is online.",
+      files: "No other holder is confirmed for some files on this device. To keep them, wait until somebody else is online.",
       last_reader: "No other device can read this group, so all that is in it will be lost.",
       last_admin: "Only this device can run the group. To keep that possible, first export your key or link another device.",
     },

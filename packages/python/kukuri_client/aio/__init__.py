@@ -42,6 +42,7 @@ from kukuri_client import (
     SidecarTooOld,
     Synced,
     TestNetwork,
+    UnsentFile,
     find_sidecar,
     tidy_name,
 )
@@ -108,6 +109,7 @@ __all__ += [
     "Synced",
     "TestNetwork",
     "UnreadableFile",
+    "UnsentFile",
 ]
 __all__ += ["Caller", "Exposed", "Forward", "NodeSubscription", "Provider", "RestartedEvent", "StreamFailure"]
 __all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarClosed", "SidecarExit", "SidecarTooOld"]

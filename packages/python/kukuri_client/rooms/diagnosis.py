@@ -17,6 +17,8 @@ class Finding:
     remedy: str
     peers: list[str]
     """The endpoint ids of the members that it is about."""
+    files: list[str] = field(default_factory=list)
+    """The hashes of the files that it is about."""
 
 
 @dataclass(frozen=True)
@@ -34,7 +36,10 @@ class Diagnosis:
 def diagnosis_of(told: Json) -> Diagnosis:
     """Read the result of ``topic.diagnose``."""
     findings, notes = (
-        [Finding(one["code"], one["message"], one["remedy"], one["peers"]) for one in part]
+        [
+            Finding(one["code"], one["message"], one["remedy"], one["peers"], one.get("files", []))
+            for one in part
+        ]
         for part in (told["findings"], told["notes"])
     )
     return Diagnosis(findings, told["neighbors"], told["searches"], notes)

@@ -120,6 +120,18 @@ class Page:
 
 
 @dataclass(frozen=True)
+class UnsentFile:
+    """A shared file that no other device is known to hold."""
+
+    hash: str
+    size: int
+    sent_bytes: int
+    """While it is ``sending``, how much has arrived; otherwise 0."""
+    state: str
+    """``sending`` or ``waiting``; or why it is stuck: ``alone``, ``no_room``, ``unopened`` or ``stalled``."""
+
+
+@dataclass(frozen=True)
 class Synced:
     """How far a room has caught up. ``state`` is ``synced`` or, at a time-out, ``syncing`` or ``alone``."""
 
@@ -131,7 +143,9 @@ class Synced:
     messages: int | None = None
     """How many are stored; None in the event."""
     unsent: bool | None = None
-    """True unless others are known to hold all that this device has written; None in the event."""
+    """True unless others are known to hold all that this device has written and shared; None in the event."""
+    unsent_files: list[UnsentFile] | None = None
+    """Up to 100 such files: those that are being sent, then the newest. None in the event."""
 
 
 @dataclass(frozen=True)

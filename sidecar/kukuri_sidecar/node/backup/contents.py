@@ -9,7 +9,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+import msgspec
+
+from kukuri_sidecar.node.blobs.folders.folder import RECORD_SUFFIX, Record
 from kukuri_sidecar.node.blobs.long_paths import LONG_CHARS, extended
+from kukuri_sidecar.node.blobs.records import Held
 from kukuri_sidecar.notes import Note
 from kukuri_sidecar.wire.collection import refusal
 
@@ -80,9 +84,10 @@ def names_in(folder: Path, kind: re.Pattern[str]) -> list[str]:
 
 
 def stored_files(folder: Path, unreadable: dict[str, str]) -> Iterator[str]:
-    """Yield the complete files of the stores. A record follows its data, as it does when it is written.
+    """Yield the complete files of the stores, without spare copies.
 
-    A directory that cannot be listed is added to ``unreadable``, with the reason.
+    A record follows its data, as it does when it is written. A directory that cannot be listed is added to
+    ``unreadable``, with the reason.
     """
 
     def note(error: OSError) -> None:
@@ -91,11 +96,35 @@ def stored_files(folder: Path, unreadable: dict[str, str]) -> Iterator[str]:
         if is_ours and not isinstance(error, FileNotFoundError | NotADirectoryError):
             unreadable[name] = _reason(error)
 
+    spares = set(_spare_copies(folder))
     for store in _STORES:
         for parent, _, files in os.walk(folder / store, topdown=False, onerror=note):
             for file in sorted(files, key=lambda one: one.endswith((".json", ".folder"))):
-                if is_allowed(name := Path(parent, file).relative_to(folder).as_posix()):
+                if (
+                    is_allowed(name := Path(parent, file).relative_to(folder).as_posix())
+                    and name.partition(".")[0] not in spares
+                ):
                     yield name
+
+
+def _spare_copies(folder: Path) -> Iterator[str]:
+    """Yield the names up to the suffix. Whoever reads the records next reports those that are damaged."""
+    for home, suffix in (("blobs", ".json"), ("blobs/folders-1", RECORD_SUFFIX)):
+        with suppress(OSError):
+            for name in os.listdir(folder / home):
+                with suppress(OSError, msgspec.DecodeError):
+                    if (
+                        name.endswith(suffix)
+                        and is_allowed(f"{home}/{name}")
+                        and _is_spare(folder / home / name)
+                    ):
+                        yield f"{home}/{name.removesuffix(suffix)}"
+
+
+def _is_spare(record: Path) -> bool:
+    if record.suffix == RECORD_SUFFIX:
+        return msgspec.msgpack.decode(record.read_bytes(), type=Record).uses.without_spares() is None
+    return msgspec.json.decode(record.read_bytes(), type=Held).without_spares() is None
 
 
 def is_allowed(name: str) -> bool:

@@ -34,7 +34,8 @@ async def unfetched_warnings(
         while scanner.is_behind and not scanner.is_at_end and copy.topic.access.name != "keeper":
             if names := [name for found in scanner.read() for name in found.tickets]:
                 store = await blobs.transfers.loaded()
-                lacking.update(name for name in names if not store.has(BlobHash(name[:-1])))
+                records = ((name, store.record(BlobHash(name[:-1]))) for name in names)
+                lacking.update(name for name, held in records if not (held and held.without_spares()))
             if len(lacking) > MAX_COUNTED:
                 return [UNFETCHED.of(len(lacking), shown=[f"over {MAX_COUNTED}"])]
             await anyio.lowlevel.checkpoint()

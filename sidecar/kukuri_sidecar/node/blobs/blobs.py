@@ -46,11 +46,13 @@ class Blobs(Service):
     ) -> None:
         # Fires after each add or get in a topic, also for a cache and for a blob that was there before.
         self.on_available: Signal[[TopicId, BlobHash]] = Signal()
+        self.on_used: Signal[[]] = Signal()  # Fires before that, also without a topic, but not for a mirror.
         self._context = context
         self._peers = peers
         self._topics = topics
         self._folder = profile.path / FOLDER if profile else None
         self._transfers: Transfers | None = None
+        self._has_folder: bool | None = None  # at the start
         self._inherited: Path | None = None
         # The endpoint starts before this service, and a getter may already be waiting for a restarted node.
         self._early: list[Stream] | None = []
@@ -63,9 +65,21 @@ class Blobs(Service):
             from kukuri_sidecar.node.blobs.transfers import Transfers
 
             self._transfers = Transfers(
-                self._context, self._peers, self._topics, self._folder, self._tasks, self.on_available
+                self._context,
+                self._peers,
+                self._topics,
+                self._folder,
+                self._tasks,
+                self.on_available,
+                self.on_used,
             )
         return self._transfers
+
+    async def has_store(self) -> bool:
+        """Return whether there may be any files, without importing anything."""
+        if self._transfers is None and self._has_folder is None:
+            self._has_folder = bool(self._folder and await anyio.Path(self._folder).exists())
+        return bool(self._transfers or self._has_folder)
 
     def adopt(self, former: Blobs) -> None:
         """Keep the temporary store of the node that had our previous identity. Call it before ``run``."""
@@ -85,7 +99,7 @@ class Blobs(Service):
                 task_status.started()
                 await anyio.sleep(FIRST_SWEEP_S)
                 while True:
-                    if self._transfers or (self._folder and await anyio.Path(self._folder).exists()):
+                    if await self.has_store():
                         await self.transfers.sweep()
                     await anyio.sleep(SWEEP_S)
         finally:

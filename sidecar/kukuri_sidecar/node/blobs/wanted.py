@@ -32,6 +32,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
     asks: Literal["author first", "peers first", "only peers"] = "author first"
     wait: bool = False
     is_cache: bool = False  # The node's own wish: outside the store's limits, and without progress events.
+    is_spare: bool = False  # With ``is_cache``: a member relies on it.
     is_collection: bool = False
     keep_name: bool = False  # A collection goes into the folder ``target``, under its own name.
     extension: str = ""  # A file in the store is returned as a copy, with this extension if it is safe.

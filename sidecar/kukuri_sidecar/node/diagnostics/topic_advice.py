@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ids import BlobHash, EndpointId
 
 COMPARE = "Compare the fingerprint with a member: if the two differ, the name or the password differs."
 _ASK_ADMIN = "Ask an admin for a new invitation."
@@ -152,6 +152,7 @@ TEXTS = {  # code: (message, remedy)
         "Keep this device's data. Ask their owners to check for a full disk or lower limits, or have another "
         "member come online.",
     ),
+    "files_unsent": ("Some shared files are only on this device, as {cause}.", "{remedy}"),
     "unsent": ("{count} of this device's messages cannot leave until a member is connected.", _BY_ITSELF),
     "sending": (
         "Messages wait on this device, as the connection or a member is slower than they are sent.",
@@ -175,6 +176,7 @@ class Finding(Struct, frozen=True):
     message: str
     remedy: str
     peers: tuple[EndpointId, ...] = ()
+    files: tuple[BlobHash, ...] = ()
 
 
 ALONE_IN_GROUP = Finding(

@@ -82,6 +82,7 @@ class TopicDiagnosis:
     ) -> None:
         context = node.context
         self.of_enrolment: list[Finding] = []
+        self.of_files: list[Finding] = []
         self.awaited: list[EndpointId] = []  # The account's device that asks for approval in our place.
         self.split_from: list[EndpointId] = []  # The account's devices that are another person here.
         self.group: Group | None = None
@@ -133,7 +134,7 @@ class TopicDiagnosis:
 
     def findings(self) -> list[Finding]:
         """Return the findings, the likeliest cause first."""
-        found = _merged([*self._findings(), *self.of_enrolment])
+        found = _merged([*self._findings(), *self.of_enrolment, *self.of_files])
         refusing = {peer for one in found if one.code == "keeper_refused" for peer in one.peers}
         explained = [
             one for one in found if one.code == "peer_not_in_room" and refusing.issuperset(one.peers)

@@ -30,6 +30,16 @@ UNSENDABLE = Loss(
     "nobody else is known to hold all that this device has written, and it is not in the group (get back in "
     "to send it, or copy what you need)",
 )
+FILES = Loss(
+    "files",
+    "no other holder is confirmed for some files that this device has shared or keeps for others (stay in "
+    "the topic until a member or a keeper is online and has them)",
+)
+UNSENDABLE_FILES = Loss(
+    "files",
+    "no other holder is confirmed for some files that this device has shared, and it is not in the group "
+    "(get back in to send them, or copy what you need)",
+)
 LAST_READER = Loss(
     "last_reader",
     "no other device could read the group's messages and state (add a device or a member first, or make a "

@@ -17,13 +17,13 @@ from msgspec import Struct
 from kukuri_sidecar.common_types import LossReason
 from kukuri_sidecar.errors import UnknownTopic
 from kukuri_sidecar.node.account.service import Accounts
-from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.leaving import losses
 from kukuri_sidecar.node.leaving.losses import Loss
 from kukuri_sidecar.node.persistence.persistence import Autosave
+from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.states import TopicState
-from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
+from kukuri_sidecar.node.topics.leaving import LONGEST_S, PREVIEW_S, UNCONFIRMED
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.notes import Note
 from kukuri_sidecar.wire.ids import TopicId
@@ -56,9 +56,11 @@ class Outcome(Struct):
 class Leaving:
     """Each method raises LastCopy for a loss, unless it is given ``discard`` or is a dry run."""
 
-    def __init__(self, groups: Groups, accounts: Accounts, blobs: Blobs, autosave: Autosave | None) -> None:
+    def __init__(
+        self, groups: Groups, accounts: Accounts, files: RoomFiles, autosave: Autosave | None
+    ) -> None:
         self._groups, self._topics, self._following = groups, groups.topics, groups.history.following
-        self._accounts, self._blobs, self._autosave = accounts, blobs, autosave
+        self._accounts, self._files, self._autosave = accounts, files, autosave
 
     async def leave(
         self, topic_id: TopicId, *, forget: bool, discard: bool, remove_blobs: bool, cursor_prefix: str | None
@@ -70,7 +72,7 @@ class Leaving:
             return self._state_of(topic_id), Outcome()
         if cursor_prefix is not None and not forget:
             self._following.release(topic_id, cursor_prefix)
-        outcome, departure = Outcome(), None
+        outcome, departure, deadline = Outcome(), None, anyio.current_time() + LONGEST_S
         if forget and (membership := self._groups.open.get(topic_id)):
             from kukuri_sidecar.node.groups.warnings import Leave
 
@@ -79,9 +81,12 @@ class Leaving:
         async def approve(is_handed_over: bool) -> None:
             nonlocal outcome
             if topic := self._topics.find(topic_id):
-                outcome = Outcome(await self._losses(topic, is_handed_over), is_handed_over, departure)
+                has_files = await self._has_last_files(topic, (), deadline, remove_blobs=remove_blobs)
+                outcome = Outcome(
+                    await self._losses(topic, is_handed_over, has_files), is_handed_over, departure
+                )
             else:
-                outcome = await self._of_unjoined(topic_id)
+                outcome = await self._of_unjoined(topic_id, remove_blobs=remove_blobs)
             if not discard:
                 losses.refuse(outcome.losses)
             if cursor_prefix is not None:
@@ -98,21 +103,21 @@ class Leaving:
                 )  # Only a group that was lost to damage has something to erase.
         left = await self._topics.leave(topic_id, forget=forget, approve=approve)
         if remove_blobs:
-            await self._blobs.transfers.remove_topic(topic_id)
+            await self._files.blobs.transfers.remove_topic(topic_id)
         return left.state, outcome
 
     async def rehearse(
-        self, topic_id: TopicId, *, forget: bool, cursor_prefix: str | None
+        self, topic_id: TopicId, *, forget: bool, remove_blobs: bool, cursor_prefix: str | None
     ) -> tuple[TopicState, Outcome]:
         """Return the topic's state, and what ``leave`` would lose. Raises UnknownTopic."""
         self._require_shown(topic_id)
         erases, outcome = forget and not self._is_followed(topic_id, cursor_prefix), Outcome()
         if erases and (topic := self._topics.find(topic_id)):
-            outcome = await self._foresee(topic)
+            outcome = await self._foresee(topic, remove_blobs=remove_blobs)
         if not self._topics.find(topic_id):  # It may have been left during the wait.
             if not (forget and self._would_decline(topic_id)):
                 self._topics.to_leave(topic_id, forget=forget)
-            return TopicState.LEFT, await self._of_unjoined(topic_id)
+            return TopicState.LEFT, await self._of_unjoined(topic_id, remove_blobs=remove_blobs)
         if erases and (membership := self._groups.open.get(topic_id)):
             from kukuri_sidecar.node.groups.warnings import Leave
 
@@ -133,10 +138,11 @@ class Leaving:
             return
         trial = copy_of(group)  # A removal that is not permitted must fail as such, and at once.
         trial.end([trial.log.grants[one.id] for one in targets])
-        outcome = Outcome(departure=Departure(membership, group))
+        outcome, deadline = Outcome(departure=Departure(membership, group)), anyio.current_time() + LONGEST_S
 
         async def approve(is_handed_over: bool) -> None:
-            outcome.losses = await self._losses(topic, is_handed_over, going)
+            has_files = await self._has_last_files(topic, going, deadline)
+            outcome.losses = await self._losses(topic, is_handed_over, has_files, going)
             outcome.is_handed_over = is_handed_over
             if not membership.group.is_in:  # It has been removed meanwhile.
                 raise membership.group.standing_error()
@@ -163,20 +169,38 @@ class Leaving:
 
     # --- what would be lost --------------------------------------------------------------------------------
 
-    async def _foresee(self, topic: Topic, going: Collection[bytes] = ()) -> Outcome:
-        """Wait for the topic and for the account together, so that their waits do not add up."""
-        is_key_elsewhere = False
+    async def _foresee(
+        self, topic: Topic, going: Collection[bytes] = (), *, remove_blobs: bool = False
+    ) -> Outcome:
+        """Wait for the writes, the files and the account together, so that their waits do not add up."""
+        is_key_elsewhere = has_files = False
 
         async def look_for_key() -> None:
             nonlocal is_key_elsewhere
             is_key_elsewhere = await self._is_key_elsewhere(topic)
 
+        async def look_at_files() -> None:
+            nonlocal has_files
+            has_files = await self._has_last_files(topic, going, 0.0, remove_blobs=remove_blobs)
+
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(look_for_key)
+            tasks.start_soon(look_at_files)
             is_handed_over = await topic.would_hand_over()
-        return Outcome(self._of_joined(topic, is_handed_over, going, is_key_elsewhere), is_handed_over)
+        return Outcome(
+            self._of_joined(topic, is_handed_over, has_files, going, is_key_elsewhere), is_handed_over
+        )
 
-    async def _losses(self, topic: Topic, is_handed_over: bool, going: Collection[bytes] = ()) -> list[Loss]:
+    async def _has_last_files(
+        self, topic: Topic, going: Collection[bytes], deadline: float, *, remove_blobs: bool = False
+    ) -> bool:
+        """The files of a public topic are still served after a leave, unless it removes them."""
+        deadline = max(deadline, anyio.current_time() + PREVIEW_S)
+        return bool(topic.keys or remove_blobs) and not await self._files.hand_over(topic, going, deadline)
+
+    async def _losses(
+        self, topic: Topic, is_handed_over: bool, has_files: bool, going: Collection[bytes] = ()
+    ) -> list[Loss]:
         is_key_elsewhere = await self._is_key_elsewhere(topic)
         membership, history = (
             self._groups.open.get(topic.topic_id),
@@ -184,18 +208,23 @@ class Leaving:
         )
         if membership and history and membership.group.can_write:
             going = [*going, *await history.unsent.leavers.ask()]
-        return self._of_joined(topic, is_handed_over, going, is_key_elsewhere)
+        return self._of_joined(topic, is_handed_over, has_files, going, is_key_elsewhere)
 
     def _of_joined(
-        self, topic: Topic, is_handed_over: bool, going: Collection[bytes], is_key_elsewhere: bool
+        self,
+        topic: Topic,
+        is_handed_over: bool,
+        has_files: bool,
+        going: Collection[bytes],
+        is_key_elsewhere: bool,
     ) -> list[Loss]:
         groups, topic_id = self._groups, topic.topic_id
         copies = filter(None, (groups.history.open.get(topic_id), groups.states.open.get(topic_id)))
         has_content = any(one.exchange.store.size_bytes or not one.is_whole for one in copies)
         group = membership.group if (membership := groups.open.get(topic_id)) else None
-        return _all_losses(group, going, not is_handed_over, has_content, is_key_elsewhere)
+        return _all_losses(group, going, not is_handed_over, has_files, has_content, is_key_elsewhere)
 
-    async def _of_unjoined(self, topic_id: TopicId) -> Outcome:
+    async def _of_unjoined(self, topic_id: TopicId, *, remove_blobs: bool) -> Outcome:
         trace, profile = self._topics.traces.of(topic_id), self._groups.history.disk.profile
         if not (trace and profile):
             return Outcome()
@@ -210,7 +239,10 @@ class Leaving:
             bool(entry and entry.owner_key_exported),
         )
         is_key_elsewhere = is_exported or await self._is_key_in_account(group)
-        lost = _all_losses(group, (), stored.has_unsent, stored.has_content, is_key_elsewhere)
+        has_files = False
+        if stored.stores and (trace.is_private or remove_blobs) and await self._files.blobs.has_store():
+            has_files = await self._files.has_last_copy(topic_id, stored.stores)
+        lost = _all_losses(group, (), stored.has_unsent, has_files, stored.has_content, is_key_elsewhere)
         departure = Leave(stored.group, stored.group.group) if stored.group else None
         return Outcome(lost, not stored.has_unsent, departure)
 
@@ -248,10 +280,17 @@ class Leaving:
 
 
 def _all_losses(
-    group: Group | None, going: Collection[bytes], has_unsent: bool, has_content: bool, is_key_elsewhere: bool
+    group: Group | None,
+    going: Collection[bytes],
+    has_unsent: bool,
+    has_files: bool,
+    has_content: bool,
+    is_key_elsewhere: bool,
 ) -> list[Loss]:
     """Every reason of a topic is listed here, whether it is joined or not."""
-    unsent = [losses.UNSENDABLE if group and not group.is_in else losses.UNSENT] if has_unsent else []
+    is_out = group is not None and not group.is_in
+    unsent = [losses.UNSENDABLE if is_out else losses.UNSENT] if has_unsent else []
+    unsent += [losses.UNSENDABLE_FILES if is_out else losses.FILES] if has_files else []
     if group is None:
         return unsent
     return unsent + losses.of_group(group, going, has_content=has_content, is_key_elsewhere=is_key_elsewhere)

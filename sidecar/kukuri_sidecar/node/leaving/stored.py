@@ -15,6 +15,7 @@ from kukuri_sidecar.node.history import files, ledger
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.replication.holders import Holders
 from kukuri_sidecar.node.replication.unsent import STEP_ROWS, OwnRows
+from kukuri_sidecar.node.room_files.unjoined import Stores
 from kukuri_sidecar.node.shared_state import merge
 from kukuri_sidecar.node.shared_state.files import file_name as state_name
 from kukuri_sidecar.node.shared_state.layouts import Layouts
@@ -28,6 +29,7 @@ from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.access import access_to
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
+from kukuri_sidecar.wire.reconcile import Kind
 
 
 class Stored(NamedTuple):
@@ -36,6 +38,7 @@ class Stored(NamedTuple):
     group: Unjoined | None = None
     has_unsent: bool = False
     has_content: bool = False
+    stores: Stores | None = None
 
 
 async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: TopicKeys | None) -> Stored:
@@ -67,12 +70,14 @@ async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: Topi
         has_unsent |= not store.is_readable
         has_content |= store.size_bytes > 0 or not store.is_readable
 
+    stores = Stores(access, 0, 0, b"")
     if _exists(profile, history_file):
         limits = trace.history or HistoryLimits.forever(1)
         history = HistoryStore(Database(writer, history_file, ledger.SCHEMA), limits, context.wall_ms)
         try:
             history.load()
             await look(history, partial(history.written_by, devices))
+            stores = stores._replace(last_message=history.last, floor=history.floor(Kind.MESSAGE))
         finally:
             await _close(history.database)
     if _exists(profile, state_file):
@@ -81,9 +86,10 @@ async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: Topi
             state.load()
             # Only a group has read marks there, and only its keys tell them from values.
             await look(state, partial(state.written_by, (*devices, *state.writers), with_hidden=not unjoined))
+            stores = stores._replace(last_write=state.last)
         finally:
             await _close(state.database)
-    return Stored(unjoined, has_unsent, has_content)
+    return Stored(unjoined, has_unsent, has_content, stores)
 
 
 def _exists(profile: Profile, name: str) -> bool:

@@ -8,3 +8,4 @@ FILES_STREAM = TopicId(b"kukuri-sidecar/room-files/1".ljust(32, b"\0"))
 FRAME_BYTES = 64 << 10
 INDEX_FILE, SEALED_FOLDER = "room-files.sqlite", "sealed-files"
 MAX_KEEPERS = 8  # A topic remembers this many that have said that they keep files.
+SPARES_TRASH = b"spare"  # After a topic's id, this names its spare copies in the table of the trash.

@@ -111,6 +111,7 @@ class Index:
         self._is_loaded = False
         self._seq = 0
         self._has_forgotten = False
+        self._promises = self._flushed_promises = 0
 
     async def run(self, action: Callable[..., _T], *arguments: object) -> _T:
         """Call a method in the storage thread and in a transaction. Raises StorageError."""
@@ -127,9 +128,26 @@ class Index:
                 self.wanted = await self._disk.writer.call(self._transact, self._count_wanted, ())
         if self._disk.profile and self._file.is_dirty:
             with suppress(*ERRORS):  # It is tried again.
-                await self._disk.writer.call(self._file.checkpoint)
+                await self._checkpoint()
             if self._file.is_dirty:
                 self._disk.book(self.flush)
+
+    def note_promise(self) -> None:
+        """Note a change on which a peer will rely."""
+        self._promises += 1
+
+    async def keep_promises(self) -> None:
+        """Flush such changes now. Raises StorageError."""
+        if self._disk.profile and self._flushed_promises < self._promises:
+            try:
+                await self._checkpoint()
+            except ERRORS as exc:
+                raise StorageError("the index of kept files cannot be flushed", operation="write") from exc
+
+    async def _checkpoint(self) -> None:
+        promises = self._promises
+        await self._disk.writer.call(self._file.checkpoint)
+        self._flushed_promises = max(self._flushed_promises, promises)
 
     async def close(self) -> None:
         """Close the file."""
@@ -331,6 +349,7 @@ class Index:
         for size, time_ms in self._sql(read, topic, name):
             gone = self._displaced(topic, quota, _cost(size, quota), time_ms, space.shortage(size))
             self._set(topic, name, Status.HELD)
+            self.note_promise()
             return self._drop([(topic, name)] if gone is None else gone)
         return [(topic, name)]
 

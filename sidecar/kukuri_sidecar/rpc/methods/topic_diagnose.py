@@ -5,9 +5,18 @@ from __future__ import annotations
 from importlib import import_module
 from typing import Annotated, Literal
 
-from msgspec import Meta
+from msgspec import UNSET, Meta, UnsetType
 
-from kukuri_sidecar.common_types import MAX_TIMEOUT_MS, EndpointIdHex, Params, Result, Role, TopicIdText
+from kukuri_sidecar.common_types import (
+    MAX_TIMEOUT_MS,
+    MAX_UNSENT_FILES,
+    BlobHashHex,
+    EndpointIdHex,
+    Params,
+    Result,
+    Role,
+    TopicIdText,
+)
 from kukuri_sidecar.errors import UnknownTopic
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.insight import diagnostic_slots
@@ -42,6 +51,9 @@ class Finding(Result):
     message: Annotated[str, Meta(description="One English sentence, without ids, names or secrets.")]
     remedy: Annotated[str, Meta(description="What to do, in English.")]
     peers: Annotated[list[EndpointIdHex], Meta(description="The peers that it is about, if any.")]
+    files: Annotated[
+        list[BlobHashHex] | UnsetType, Meta(description="With `files_unsent`: the newest of those files.")
+    ] = UNSET
 
 
 class DiagnosedNeighbor(Result):
@@ -103,6 +115,7 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
     topic = node.topics.require(topic_id)
     await anyio.to_thread.run_sync(import_module, "kukuri_sidecar.node.diagnostics.topic_diagnosis")
     from kukuri_sidecar.node.diagnostics.topic_advice import finding
+    from kukuri_sidecar.node.diagnostics.topic_data import file_findings
     from kukuri_sidecar.node.diagnostics.topic_diagnosis import TopicDiagnosis
     from kukuri_sidecar.node.diagnostics.topic_meeting import searches_of
     from kukuri_sidecar.node.topics.comparison import Comparison
@@ -119,13 +132,20 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
             troubles = await node.enrolment.applicant.troubles(membership, deadline)
             diagnosis.of_enrolment = [finding(code, [keeper]) for keeper, code in troubles.items()]
         await diagnosis.probe(params.timeout_ms / MS_PER_S)
+        diagnosis.of_files = list(file_findings(await node.room_files.unsent(topic, MAX_UNSENT_FILES) or ()))
     if call.server.node.topics.find(topic_id) is not topic:
         raise UnknownTopic("this topic was left during the diagnosis")
     is_unkept = membership and membership.group.is_in and not membership.people.keepers
     notes = [finding("no_keeper")] if is_unkept and node.enrolment.keepers else []
     return TopicDiagnoseResult(
         findings=[
-            Finding(one.code, one.message, one.remedy, [peer.hex() for peer in one.peers])
+            Finding(
+                one.code,
+                one.message,
+                one.remedy,
+                [peer.hex() for peer in one.peers],
+                [file.hex() for file in one.files] or UNSET,
+            )
             for one in diagnosis.findings()
         ],
         neighbors=[

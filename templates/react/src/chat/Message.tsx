@@ -8,6 +8,7 @@ import { useLabel } from "../shared/names";
 import { Actions, Reactions } from "./Actions";
 import { Attachment } from "./Attachment";
 import { Text } from "./Text";
+import { Upload } from "./Upload";
 
 type Props = { room: Group; message: FoldedMessage<Post>; lastTime?: number; lastPerson?: string };
 
@@ -63,6 +64,7 @@ export const Message = memo(function Message({ room, message, lastTime, lastPers
         <div className="message-line">
           <div className="message-body" title={hourOf(time)}>
             {file && <Attachment room={room} file={file} tabIndex={tabIndex} />}
+            {file && message.own && <Upload room={room} file={file} />}
             {isEditing && (
               <Form
                 autoFocus

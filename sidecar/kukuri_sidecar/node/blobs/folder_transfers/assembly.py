@@ -198,9 +198,7 @@ class Assembly:
             with typed_errors("write"):
                 self.stage = Stage(path, self.listing, is_in_store=not self.target)
         target = str(self.target) if self.target else None
-        store.note_partial(
-            path, Unfinished(name, self.size, target, use.audience, use.topic, files=self.listing.files)
-        )
+        store.note_partial(path, Unfinished.of(name, self.size, target, use, self.listing.files))
 
     def _keep(self, trees: Path) -> None:
         store, listing, top = self._thread.store, self.listing, str(self.target or self.stage.files)

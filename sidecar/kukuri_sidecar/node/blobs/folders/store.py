@@ -105,11 +105,6 @@ class FolderStore:
         finally:
             self._note(listing.hash, folder)
 
-    def add_use(self, blob_hash: BlobHash, use: Use) -> None:
-        """Record one more use of a folder, if it is held."""
-        if folder := self.held.get(blob_hash):
-            self.set_uses(folder, folder.uses.with_use(use))
-
     def remove(self, blob_hash: BlobHash, topic: str | None = None, *, only_cache: bool = False) -> bool:
         """Forget a folder, or its use in ``topic``; return whether there was any. The host's files stay."""
         folder = self.held.get(blob_hash)
