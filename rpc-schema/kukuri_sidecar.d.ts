@@ -3669,7 +3669,7 @@ export interface TopicSyncResult {
   /** true unless another device or a keeper is known to hold every stored message and value that this device has written, and every file that it has shared in them. Read marks do not count. */
   unsent: boolean;
   /** Up to 100 such files: those that are being sent, then the newest. */
-  unsent_files: Array<UnsentFile>;
+  unsent_files: Array<UnsentFileInfo>;
 }
 
 /** Catching up with the neighbours' histories has ended. Sent after the node reconnects, after each fetch that brought new messages, and when a field changes. */
@@ -3709,7 +3709,7 @@ export interface TopicUnfollowResult {
 }
 
 /** A shared file that no other device is known to hold. */
-export interface UnsentFile {
+export interface UnsentFileInfo {
   /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
   hash: string;
   /** Size in bytes. */

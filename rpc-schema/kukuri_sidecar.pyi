@@ -3401,7 +3401,7 @@ class TopicSyncResult(TypedDict, total=False):
     """Number of messages in this node's history."""
     unsent: Required[bool]
     """true unless another device or a keeper is known to hold every stored message and value that this device has written, and every file that it has shared in them. Read marks do not count."""
-    unsent_files: Required[list[UnsentFile]]
+    unsent_files: Required[list[UnsentFileInfo]]
     """Up to 100 such files: those that are being sent, then the newest."""
 
 class TopicSyncedEvent(EventHeader, total=False):
@@ -3436,7 +3436,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     tells_caught_up: Required[bool]
     """Always true. Sidecars without the event `topic.caught_up` lack this field."""
 
-class UnsentFile(TypedDict, total=False):
+class UnsentFileInfo(TypedDict, total=False):
     """A shared file that no other device is known to hold."""
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
