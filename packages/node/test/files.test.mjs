@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -20,11 +20,11 @@ async function share(room, name, size, options) {
   return await room.share(join(folder, name), options);
 }
 
-test("share copies what fits, and tells when the rest is lost", LIMIT, async () => {
+test("share copies unless it is told not to, and tells when an original is lost", LIMIT, async () => {
   await ours.call("config.set", { patch: { limits: { blob_store_bytes: 30_000 } } });
   const room = await ours.join("copies", { history: true });
   const small = await share(room, "small", 20_000);
-  const large = await share(room, "large", 40_000);
+  const large = await share(room, "large", 40_000, { copy: false });
   const linked = await share(room, "linked", 10, { copy: false });
   assert.deepEqual(await paths(ours), { [small.hash]: null, [large.hash]: join(folder, "large"), [linked.hash]: join(folder, "linked") });
   const told = new Promise((resolve) => room.on("unavailable", resolve));
@@ -86,18 +86,44 @@ test("a folder is shared and fetched like a file", LIMIT, async (t) => {
   assert.equal(await readFile(join(path, "夏", "a"), "utf8"), "sea");
 });
 
-test("a full store warns or refuses, and files are freed", LIMIT, async (t) => {
+test("a full store refuses a copy, and files are freed", LIMIT, async (t) => {
   const node = await Kukuri.open({ app: "files-test", network, command, env, config: { limits: { blob_store_bytes: 30_000 } } });
   t.after(() => node.close());
   const room = await node.join("freed", { history: true, state: true, freeFiles: true });
-  const warned = new Promise((resolve) => process.once("warning", resolve));
-  const large = await share(room, "too large", 40_000);
-  assert.equal(large.copied, false);
-  assert.match((await warned).message, /not copied.*freeFiles/);
-  await assert.rejects(share(room, "refused", 40_001, { copy: "required" }), { kind: "limit_reached" });
+  await assert.rejects(share(room, "refused", 40_001), { kind: "limit_reached" });
+  const large = await share(room, "too large", 40_000, { copy: false });
   assert.deepEqual([await room.removeFile(large), await room.removeFile(large)], [true, false]);
   for (let version = 0; version < 4; version++) await room.state.set("picture", await room.add(new Uint8Array(12_000).fill(version)));
-  assert.deepEqual(await room.fileUsage(), { files: 2, storedBytes: 24_000, mirroredBytes: 0, trashBytes: 0 });
+  assert.deepEqual(await room.fileUsage(), { files: 2, storedBytes: 24_000, mirroredBytes: 0, spareBytes: 0, trashBytes: 0 });
+});
+
+test("a share that nobody awaits is unsent from its call on, and closing waits for it", LIMIT, async (t) => {
+  const ada = await Kukuri.open({ app: "files-test", network, command, env });
+  t.after(() => ada.close());
+  const ben = await ours.create("photos");
+  const room = await ada.join(await ben.invite());
+  await room.admitted();
+  await writeFile(join(folder, "photo"), new Uint8Array(5_000_000).fill(7));
+  const shared = room.share(join(folder, "photo"));
+  assert.equal((await room.synced({ timeoutMs: 0 })).unsent, true);
+  const { unsent, unsentFiles } = await room.synced({ sent: true });
+  assert.deepEqual([unsent, unsentFiles], [false, []]);
+  const last = room.share(new Blob([new Uint8Array(2_000_000)]));
+  await ada.close();
+  assert.equal((await last).size, 2_000_000);
+  await ben.fetch(await shared, { path: join(folder, "photo of Ben") });
+  assert.equal((await readFile(join(folder, "photo of Ben"))).length, 5_000_000);
+});
+
+test("unsentFiles says why a file is stuck, and a link in a folder needs skipLinks", LIMIT, async () => {
+  const room = await ours.create("alone");
+  await mkdir(join(folder, "linked"));
+  await writeFile(join(folder, "linked", "a"), "sea");
+  await symlink("a", join(folder, "linked", "b"));
+  await assert.rejects(room.share(join(folder, "linked")), { kind: "file_error", message: /skipLinks/ });
+  const { hash, size, files } = await room.share(join(folder, "linked"), { skipLinks: true });
+  assert.equal(files, 1);
+  assert.deepEqual((await room.synced({ timeoutMs: 0 })).unsentFiles, [{ hash, size, sentBytes: 0, state: "alone" }]);
 });
 
 test("any sidecar joins with freeFiles", LIMIT, async (t) => {

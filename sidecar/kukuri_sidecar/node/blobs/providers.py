@@ -81,7 +81,9 @@ class Providers:
         if (topic := self.topic) and not topic.is_member(peer):
             await self._channels.share(peer, topic.topic_id, partial(self._await_proof, topic, peer))
             if not topic.is_member(peer):
-                raise UnknownBlob("the provider has not proved to be a member of the private topic")
+                raise UnknownBlob(
+                    "the provider may have left the topic: ask when a member is online"
+                )
 
     def require_topic(self) -> None:
         """Raise UnknownTopic if the topic has been left."""

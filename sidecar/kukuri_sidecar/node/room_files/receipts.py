@@ -58,6 +58,12 @@ class Receipts:
             self.save([Change(blob_hash, member, False, not is_void)], 0)
         return receipt is not None and receipt.holder == member
 
+    def of_members(self, since_ms: int) -> list[tuple[BlobHash, EndpointId]]:
+        """Return the files and givers of the members' receipts since then, newest first."""
+        read = "SELECT hash, holder FROM receipts WHERE room = ? AND NOT is_keeper AND at_ms > ? "
+        rows = self._sql(read + "ORDER BY at_ms DESC", self._room, since_ms)
+        return [(BlobHash(one), EndpointId(holder)) for one, holder in rows]
+
     def holders(self) -> list[EndpointId]:
         """Return who has given any."""
         rows = self._sql("SELECT DISTINCT holder FROM receipts WHERE room = ?", self._room)

@@ -54,9 +54,7 @@ export function Composer({ node, room, onSent }: Props) {
     if (!file) return;
     if (file.size > MAX_FILE_MB * 1e6)
       throw new Error(`Choose a picture of up to ${MAX_FILE_MB} MB.`);
-    const sharing = room.share(file);
-    room.waitUntil(sharing); // "All sent" must not show while the file is being copied.
-    await sharing;
+    await room.share(file);
     onSent();
   }
 
