@@ -117,11 +117,11 @@ test("a share that nobody awaits is unsent from its call on, and closing waits f
 
 test("unsentFiles says why a file is stuck, and a link in a folder needs skipLinks", LIMIT, async () => {
   const room = await ours.create("alone");
-  await mkdir(join(folder, "linked"));
-  await writeFile(join(folder, "linked", "a"), "sea");
-  await symlink("a", join(folder, "linked", "b"));
-  await assert.rejects(room.share(join(folder, "linked")), { kind: "file_error", message: /skipLinks/ });
-  const { hash, size, files } = await room.share(join(folder, "linked"), { skipLinks: true });
+  await mkdir(join(folder, "album"));
+  await writeFile(join(folder, "album", "a"), "sea");
+  await symlink("a", join(folder, "album", "b"));
+  await assert.rejects(room.share(join(folder, "album")), { kind: "file_error", message: /skipLinks/ });
+  const { hash, size, files } = await room.share(join(folder, "album"), { skipLinks: true });
   assert.equal(files, 1);
   assert.deepEqual((await room.synced({ timeoutMs: 0 })).unsentFiles, [{ hash, size, sentBytes: 0, state: "alone" }]);
 });
