@@ -52,6 +52,7 @@ async def test_a_write_survives_a_kill_and_reaches_a_latecomer_through_a_blind_k
                 "older": False,
                 "messages": 0,
                 "unsent": False,
+                "unsent_files": [],
             }
             entry = await ben.call("state.get", topic_id=topic, key=name)
             assert (entry["value_b64"], entry["author"]) == (b64(value), author)

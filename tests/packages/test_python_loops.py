@@ -124,11 +124,13 @@ def test_a_retraction_is_told_once_also_to_a_program_that_was_away(open_node, tm
     node = open_node()
     ada = node.join("retract", key=KEY, history="forever")
     own, sent = told(ada, "retracted"), ada.send("oops")
-    assert ada.synced(timeout_s=0.05) == Synced("alone", complete=False, older=False, messages=1, unsent=True)
+    assert ada.synced(timeout_s=0.05) == Synced(
+        "alone", complete=False, older=False, messages=1, unsent=True, unsent_files=[]
+    )
     with open_node(data_dir=tmp_path) as other:
         ben = other.join(ada.invite())
         assert ben.synced(timeout_s=3600) == Synced(
-            "synced", complete=True, older=False, messages=1, unsent=False
+            "synced", complete=True, older=False, messages=1, unsent=False, unsent_files=[]
         )
         assert ada.synced(sent=True).unsent is False
         heard, theirs = ben.messages(), told(ben, "retracted")
@@ -159,7 +161,7 @@ def test_the_async_client_catches_up_pages_and_retracts(open_node, options):
             room.on("retracted", lambda _: is_retracted.set())
             with anyio.fail_after(3 * DEADLINE_S):
                 assert await room.synced() == Synced(
-                    "synced", complete=True, older=False, messages=3, unsent=False
+                    "synced", complete=True, older=False, messages=3, unsent=False, unsent_files=[]
                 )
                 await room.retract((await room.send("oops")).id)
                 await is_retracted.wait()

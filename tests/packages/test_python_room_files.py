@@ -33,11 +33,11 @@ def paths(node):
     return {blob["hash"]: blob["path"] for blob in node.call("blob.list")["blobs"]}
 
 
-def test_share_copies_what_fits_and_tells_when_the_rest_is_lost(ours, tmp_path):
+def test_share_copies_unless_told_not_to_and_tells_when_an_original_is_lost(ours, tmp_path):
     room, files = ours.join("copies", history=True), {}
     for name, size in (("small", 20_000), ("large", 40_000), ("linked", 10)):
         (tmp_path / name).write_bytes(bytes(size))
-        files[name] = room.share(tmp_path / name, copy=name != "linked")["hash"]
+        files[name] = room.share(tmp_path / name, copy=name == "small")["hash"]
     assert paths(ours) == {
         one: None if name == "small" else str(tmp_path / name) for name, one in files.items()
     }
@@ -93,16 +93,20 @@ def test_a_keeper_takes_a_file_of_the_state_and_a_mirror_fetches_it(open_node):
         time.sleep(0.05)
 
 
-def test_a_full_store_warns_or_refuses_and_files_are_freed(ours, tmp_path, caplog):
+def test_a_full_store_refuses_a_copy_and_files_are_freed(ours, tmp_path):
     room, path = ours.join("freed", state=True, free_files=True), tmp_path / "large"
     path.write_bytes(bytes(40_000))
     with pytest.raises(RpcError, match="free_files"):
-        room.add(path, copy="required")
-    large = room.add(path)
-    assert large["copied"] is False
-    assert "not copied" in caplog.text
+        room.add(path)
+    large = room.add(path, copy=False)
     assert [room.remove_file(large), room.remove_file(large), path.exists()] == [True, False, True]
     for version in range(4):
         room.state.set("picture", room.add(bytes([version]) * 12_000))
-    assert room.file_usage() == {"files": 2, "stored_bytes": 24_000, "mirrored_bytes": 0, "trash_bytes": 0}
+    assert room.file_usage() == {
+        "files": 2,
+        "stored_bytes": 24_000,
+        "mirrored_bytes": 0,
+        "spare_bytes": 0,
+        "trash_bytes": 0,
+    }
     room.leave(discard=True, remove_files=True)

@@ -1,9 +1,7 @@
 """The rules of the Python client's rooms that need no sidecar."""
 
 import pytest
-from kukuri_client.errors import RpcError
 from kukuri_client.restarts import Restarts
-from kukuri_client.rooms.files import add_copy
 from kukuri_client.rooms.joins import MAX_WAYS, Joins
 from kukuri_client.rooms.queries import NOT_PRIVATE, filters_of
 from kukuri_client.rooms.values import Entry
@@ -66,21 +64,6 @@ def test_a_read_waits_for_all_earlier_writes_and_no_later_one():
         assert not read.poll()
         write.close()
     assert read.poll()
-
-
-@pytest.mark.parametrize(
-    "full", [{"kind": "disk_full"}, {"kind": "limit_reached", "details": {"limit": "blob_store_bytes"}}]
-)
-def test_a_file_without_room_for_a_copy_is_shared_where_it_lies(full):
-    def call(_, **params):
-        return (yield params)
-
-    steps = add_copy(call, "film", is_required=False)
-    assert next(steps) == {"path": "film", "copy": True}
-    assert steps.throw(RpcError("blob.add", {"code": 1, "message": "full", "data": full})) == {"path": "film"}
-    with pytest.raises(StopIteration) as end:
-        steps.send({})
-    assert end.value.value == {"copied": False}
 
 
 def test_the_pause_grows_anew_after_each_long_run(monkeypatch):

@@ -7,6 +7,7 @@ import json
 from inspect import isawaitable
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 from kukuri_sidecar.events import StateChangedEvent, StateSyncedEvent
 from kukuri_sidecar.node.topics.envelopes import Mode
@@ -51,6 +52,7 @@ class Device:
             shared_states=member.states, history=member.history, topics=member.topics, endpoint_id=member.id
         )
         node.accounts = SimpleNamespace(current=None)
+        node.room_files = SimpleNamespace(unsent=AsyncMock(return_value=None))  # These devices have no files.
         call = SimpleNamespace(server=SimpleNamespace(node=node))
         result = contract()[method](call, {"topic_id": self.topic_id.hex(), **params})
         return json.loads(bytes(await result if isawaitable(result) else result))

@@ -169,6 +169,7 @@ async def test_an_obstacle_is_named(town, case, why):
 @in_town
 async def test_a_device_that_goes_during_the_files_is_not_said_to_lack_them(town):
     old, new, topic, _ = await diary(town)
+    await new.call("config.set", patch={"limits": {"spare_bytes": 0}})
     await say(old, topic, await add(old, topic, bytes(200_000)))
     await link(old, new)
     fetching = create_task(fetch(new, old, topic, "other device was not reached"))

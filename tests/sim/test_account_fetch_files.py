@@ -17,9 +17,10 @@ from kukuri_sidecar.wire.room_files import Status
 from sim.town.town import in_town
 
 
-async def pictures(town):
+async def pictures(town, spare_bytes=0):
     """Ben has sent four files and is away. Ada has opened only the last."""
     old, new, topic, secret = await diary(town)
+    await old.call("config.set", patch={"limits": {"spare_bytes": spare_bytes}})
     ben, ada = await befriend(town, old, topic)
     await say(ben, topic, await add(ben, topic, b"in a message"))
     await say(ben, topic, await add(ben, topic, b"private", for_person=ada), person=ada)
@@ -33,9 +34,10 @@ async def pictures(town):
     return old, new, topic, secret, opened
 
 
+@pytest.mark.parametrize("spare_bytes", [0, 1 << 20])
 @in_town
-async def test_files_that_were_never_opened_do_not_hold_up_a_move(town):
-    old, new, topic, secret, opened = await pictures(town)
+async def test_files_that_were_never_opened_do_not_hold_up_a_move(town, spare_bytes):
+    old, new, topic, secret, opened = await pictures(town, spare_bytes)
     assert (await fetch(new, old, topic))["unreadable"] == []
     await new.call("account.unlock", recovery=secret)
     assert (await new.call("account.remove", endpoint_id=old.id))["incomplete"] == []

@@ -45,6 +45,7 @@ async def pair(town):
 @in_town
 async def test_a_removal_cuts_an_upload(town, source, slow):
     ada, eve, topic = await pair(town)
+    await eve.call("config.set", patch={"limits": {"spare_bytes": 0}})
     sender = await keeper_of(town, ada, topic) if source == "keeper" else ada
     ticket = await post_file(town, ada, topic)
     await sleep(10)

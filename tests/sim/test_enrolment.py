@@ -251,7 +251,8 @@ async def test_a_group_at_its_quota_displaces_nothing_and_the_total_refuses_new_
         await say(ada, busy, random(4_000))
     await sleep(70)
     assert [one["code"] for one in (await ada.call("topic.diagnose", topic_id=busy))["findings"]] == [
-        "keeper_full"
+        "keeper_full",
+        "files_unsent",
     ]
     assert not await send(ada, served, bytes(33))
 

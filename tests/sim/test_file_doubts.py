@@ -14,7 +14,7 @@ from sim.town.town import in_town
 
 async def stored_bytes(device):
     usage = await device.call("blob.usage")
-    return usage["stored_bytes"] + usage["mirrored_bytes"] + usage["trash_bytes"]
+    return sum(usage[f"{kind}_bytes"] for kind in ("stored", "mirrored", "spare", "trash"))
 
 
 async def send_and_retract(device, file):

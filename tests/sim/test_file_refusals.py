@@ -116,6 +116,7 @@ async def test_a_keeper_takes_only_current_references_of_members_and_only_what_f
         device.topic_id = await device.laptop.join(
             invitation=invitation, presence=None, mirror={"max_bytes": 1_000}
         )
+    await ben.laptop.call("config.set", patch={"limits": {"spare_bytes": 0}})
     await sleep(2)
     files = [await add(ada, bytes(size)) for size in (10, 20, 400_000)]
     messages = [await send(ada, one) for one in files]

@@ -41,6 +41,7 @@ async def test_the_only_copy_outlasts_a_move_and_a_deletion_that_is_undone(town,
         await refused(ada, "unknown_blob", "blob.get", topic_id=topic, ticket=file["ticket"])
         await put(ada, topic, new=naming(file))
         await has_trash(other, 0)
+        await anyio.sleep(DUE_S)  # The member also has it as a spare copy, which comes back a moment later.
         assert await other.call("blob.clear", trash=True) == {"removed": 0}
         assert await fetch(ada, topic, file, wait=True) == content
         await put(ada, topic, new=b"replaced")

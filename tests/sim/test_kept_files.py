@@ -87,7 +87,7 @@ async def test_at_its_quota_a_keeper_drops_the_oldest_and_a_false_copy_is_refuse
             files.append(await share(ada, topic, PHOTO + bytes([number])))
             assert await kept(ada, topic, files[-1]) == "kept"
         assert [await kept(ada, topic, file) for file in files] == ["dropped", "kept", "kept"]
-        await ada.call("topic.leave", topic_id=topic)
+        await ada.call("topic.leave", topic_id=topic, discard=True)
         first, second = (disk / "sealed-files").glob("*/*")
         swapped = second.read_bytes(), first.read_bytes()
         first.write_bytes(swapped[0])

@@ -106,7 +106,8 @@ class Completeness:
             blob_hash, is_folder = BlobHash(name[:ID_BYTES]), name[ID_BYTES]
             # Of a folder that has come only in part, the list is held as a single blob.
             is_part = is_folder and blob_hash not in store.folders.held
-            if is_part or room.hex() not in store.topics_of(blob_hash):
+            is_spare = (held := store.record(blob_hash)) and room.hex() in held.spare_in
+            if is_part or not (is_spare or room.hex() in store.topics_of(blob_hash)):
                 return False
         return True
 

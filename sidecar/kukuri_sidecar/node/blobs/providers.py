@@ -81,9 +81,7 @@ class Providers:
         if (topic := self.topic) and not topic.is_member(peer):
             await self._channels.share(peer, topic.topic_id, partial(self._await_proof, topic, peer))
             if not topic.is_member(peer):
-                raise UnknownBlob(
-                    "the provider may have left the topic: ask when a member is online"
-                )
+                raise UnknownBlob("the provider may have left the topic: ask when a member is online")
 
     def require_topic(self) -> None:
         """Raise UnknownTopic if the topic has been left."""

@@ -92,7 +92,9 @@ class SpareSweeper:
                 self._due[one] = None
             elif self._grace.is_waiting(one, now) or not room.is_current() or room.has_news_of(one):
                 self._due[one], is_waiting = None, True
-            elif (causes[one] in _BY_AUTHOR and not room.is_cut_short) or (is_in_trash and trash.get(one)):
+            elif causes[one] in _BY_AUTHOR and room.is_cut_short:  # What is missing may name it again.
+                self._due[one], is_waiting = None, is_waiting or bool(room.topic.join.neighbors)
+            elif causes[one] in _BY_AUTHOR or (is_in_trash and trash.get(one)):
                 await run(store.remove_spare, one, self._topic_hex)
             elif not (is_in_trash and one in trash):
                 await index.run(index.trash.put, self._trash_room, one)
