@@ -73,6 +73,10 @@ bench-sixty: $(CAN_TEST) $(BUDGETED_BUILD) ## [ARGS="--sizes small --only start 
 	@build/need.sh programs
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/sixty.py --binary $(BUDGETED) $(ARGS)
 
+bench-sixty-files: $(CAN_TEST) $(BUDGETED_BUILD) ## [ARGS="--only refused"]: 60 groups with 20,000 files: start, memory and idle CPU; the traffic of receipts (root; 6 minutes)
+	@build/need.sh programs
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/sixty_files.py --binary $(BUDGETED) $(ARGS)
+
 bench-groups: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--devices 200 --turns 0"]: opening a group and removing a member as it grows; messages beside a private topic (4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/groups.py $(ARGS)
 
