@@ -878,8 +878,8 @@ export interface Rooms {
   notifications<Data = any>(options?: NotificationOptions): AsyncIterableIterator<{ room: Room<Data>; message: RoomMessage<Data> }>;
   /** Resolves when the sidecar has the subscription. Each call is a feed of its own, which goes on after a restart with `restarted`, whatever the filter. `signal` ends it. */
   subscribe<Type extends string = string>(filter?: EventFilter<Type>, options?: { signal?: AbortSignal }): Promise<EventFeed<EventOf<Type>>>;
-  /** Writes the profile into one file. `files: false` leaves out the stored files, and `overwrite` replaces an earlier backup. */
-  backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; notes: Note[]; damaged: boolean; kept_as: string | null }>;
+  /** Writes the profile into one file, which needs a `password` unless `unencrypted` is true. `files: false` leaves out the stored files, and `overwrite` replaces an earlier backup. */
+  backup(path: string, options?: { password?: string; unencrypted?: boolean; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; notes: Note[]; damaged: boolean; kept_as: string | null }>;
   /**
    * Waits for the writes that are on their way, ends the iterators and stops the sidecar. It leaves no room and deletes nothing.
    * If not everything could be saved, it warns and resolves to the cause and its remedy, otherwise to null. A page always gets null.

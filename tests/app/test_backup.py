@@ -66,14 +66,13 @@ def test_a_group_is_restored_on_another_computer(
         unpicked = invoke(ada, "call", method="profile.backup", params={"path": str(backup)})
         assert unpicked["refused"]["kind"] == "not_allowed"
         open_settings(ada)
-        pick(ada, display, "#save", tmp_path / "plain.backup")
-        ada.wait_for("It has no password, so", "#save output")
-        photograph(ada, "backup-saved")
+        assert ada.run("return document.querySelector('#save').checkValidity()") is False
         ada.type("#save [name=password]", "thorn\ue007")
         ada.wait_for("passwords differ", "#save output")
         ada.type("#save [name=again]", "thorn")
         pick(ada, display, "#save", backup)
         ada.wait_for(f"Saved as {backup}", "#save output")
+        photograph(ada, "backup-saved")
 
     with window(display, home, network) as new:
         choose(new, name="Ada", theme="dark", language="ja")

@@ -32,10 +32,13 @@ FROM_THE_RELEASE = (
     *("README.md", "docs", "packages/node/README.md", "packages/python/README.md"),
     *("host-example/yjs/README.md", "tests/install", "packages/node/test"),
 )
-# The release's tests tidy up by leaving their groups, which is no part of an example.
+# The release's tests tidy up by leaving their groups, and make a backup to begin with, which
+# is no part of an example.
 TIDYING = {
     "tests/install/task_guides/host.mjs": ("joined.leave()", "joined.leave({ discard: true })"),
     "tests/install/task_guides/host.py": ("joined.leave()", "joined.leave(discard=True)"),
+    "tests/install/task_guides/theft.js.in": ('("ben.backup")', '("ben.backup", { unencrypted: true })'),
+    "tests/install/task_guides/theft.py.in": ('("ben.backup")', '("ben.backup", unencrypted=True)'),
     "packages/node/test/hooks.test.mjs": (".leave()", ".leave({ discard: true })"),
 }
 BUILT = (".venv", ".cache", "dist", "packages/node_modules", "host-example/yjs/node_modules")

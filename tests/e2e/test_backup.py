@@ -74,7 +74,9 @@ async def test_a_group_outlives_all_its_devices(tmp_path):
                 "profile.backup", path=named(tmp_path / "ada.backup"), password="roses", files=True
             )
             await groups.synced(box, topic)
-            said = await terminal("backup", "--data-dir", gone / "box", "--files", tmp_path / "box.backup")
+            said = await terminal(
+                "backup", "--data-dir", gone / "box", "--unencrypted", tmp_path / "box.backup"
+            )
             assert "private keys" in said
             tasks.cancel_scope.cancel()
     shutil.rmtree(gone)
@@ -106,9 +108,9 @@ async def test_a_backup_has_the_stored_files_unless_they_are_left_out(tmp_path, 
     async with node(data_dir=old) as ada:
         file = await share(ada, await groups.create(ada), PICTURE)
         if isinstance(way, dict):
-            await ada.call("profile.backup", path=backup, **way)
+            await ada.call("profile.backup", path=backup, unencrypted=True, **way)
         else:
-            await terminal("backup", "--data-dir", old, *way, backup)
+            await terminal("backup", "--data-dir", old, "--unencrypted", *way, backup)
     async with sidecar() as ada:
         await ada.call("profile.restore", path=backup, data_dir=new)
         await ada.initialize(data_dir=new)
@@ -121,7 +123,10 @@ async def test_an_old_backup_catches_up_and_its_original_is_noticed(tmp_path):
         async with node(data_dir=named(tmp_path / "old")) as ada:
             topic = await groups.create(ada)
             await groups.put(ada, topic, rose=b"red", weed=b"green")
-            assert "private keys" in (await ada.call("profile.backup", path=backup))["warnings"][0]
+            assert (
+                "private keys"
+                in (await ada.call("profile.backup", path=backup, unencrypted=True))["warnings"][0]
+            )
             await ada.wait("profile.progress")
             await groups.bring(ada, topic, bob)
             await groups.put(ada, topic, rose=b"white", weed=None)
@@ -146,8 +151,11 @@ async def test_each_refusal_names_its_cause(tmp_path):
     params = {"path": named(backup), "data_dir": named(tmp_path / "new"), "password": "roses"}
     async with node(data_dir=old) as ada:
         await ada.call("profile.backup", path=named(backup), password="roses")
-        assert await refusal(ada, "profile.backup", path=named(backup)) == "file_exists"
-        assert await refusal(ada, "profile.backup", path=named(tmp_path / "no" / "such")) == "file_error"
+        assert await refusal(ada, "profile.backup", path=named(backup), unencrypted=True) == "file_exists"
+        assert (
+            await refusal(ada, "profile.backup", path=named(tmp_path / "no" / "such"), unencrypted=True)
+            == "file_error"
+        )
         assert await refusal(ada, "profile.restore", **params | {"data_dir": old}) == "file_exists"
         assert await refusal(ada, "profile.restore", **params | {"password": "tulips"}) == "wrong_password"
         backup.write_bytes(backup.read_bytes()[:-1])

@@ -50,7 +50,7 @@ async def test_a_backup_keeps_marks_and_later_ones_heal(tmp_path: Path) -> None:
             await is_acked(ours, await ours.publish(TOPIC, b"1", if_isolated="queue"))
             await friend.call("topic.leave", topic_id=TOPIC)
             sent = await ours.publish(TOPIC, b"2", if_isolated="queue")
-            await ours.call("profile.backup", path=backup)
+            await ours.call("profile.backup", path=backup, unencrypted=True)
         async with sidecar() as helper:
             await helper.call("profile.restore", path=backup, data_dir=restored)
         async with node(data_dir=restored) as ours:

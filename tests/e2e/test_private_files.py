@@ -100,7 +100,9 @@ async def test_it_opens_like_any_other_file(tmp_path):
             for overwrite in (True, False):
                 await ada.call("blob.get", **get, path=named(saved), overwrite=overwrite)
                 assert saved.read_bytes() == content
-        await ada.call("profile.backup", path=named(backup := tmp_path / "backup"), files=True)
+        await ada.call(
+            "profile.backup", path=named(backup := tmp_path / "backup"), files=True, unencrypted=True
+        )
         assert file["hash"].encode() in backup.read_bytes()
         assert plain_in(tmp_path, content) and backup not in plain_in(tmp_path, content)  # noqa: PT018
         await ada.call("blob.remove", hash=file["hash"], topic_id=topic)

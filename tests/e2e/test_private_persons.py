@@ -172,7 +172,7 @@ async def test_what_he_wrote_before_a_restore_as_a_new_device_is_his_own(tmp_pat
             await whisper(old, topic, to_ada, b"question")
             await whisper(ada, topic, to_old, b"answer")
             await has_private(old, topic, b"question", b"answer")
-            await old.call("profile.backup", path=named(tmp_path / "backup"))
+            await old.call("profile.backup", path=named(tmp_path / "backup"), unencrypted=True)
         places = {"path": named(tmp_path / "backup"), "data_dir": named(tmp_path / "new")}
         await ada.call("profile.restore", **places, new_device=True)
         await ada.call("group.remove", topic_id=topic, endpoint_id=to_old)
@@ -212,7 +212,7 @@ async def test_an_owner_with_an_old_backup_is_told_to_catch_up(tmp_path, is_caug
             await bring(old, topic, ben)
             rude = await say(ben, topic, b"rude")
             await reads(old, topic, b"rude")
-            await old.call("profile.backup", path=named(tmp_path / "backup"))
+            await old.call("profile.backup", path=named(tmp_path / "backup"), unencrypted=True)
             await old.call("topic.retract", topic_id=topic, message_id=rude["message_id"])
             await bring(old, topic, newest)
             await lists(ben, topic, {old: "owner", ben: "member", newest: "member"})

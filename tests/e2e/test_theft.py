@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.e2e, pytest.mark.long]
 async def copy(host, folder, **options):
     """Back the host up, restore that into the folder, and return the warnings."""
     path = named(folder.with_suffix(".backup"))
-    await host.call("profile.backup", path=path)
+    await host.call("profile.backup", path=path, unencrypted=True)
     return (await host.call("profile.restore", path=path, data_dir=named(folder), **options))["warnings"]
 
 
@@ -59,7 +59,7 @@ async def test_an_owner_who_is_alone_goes_on_as_a_new_device(tmp_path):
         topic = await create(old)
         await put(old, topic, rose=b"red")
         await say(old, topic, b"before")
-        await old.call("profile.backup", path=named(tmp_path / "backup"))
+        await old.call("profile.backup", path=named(tmp_path / "backup"), unencrypted=True)
     said = await terminal("restore", tmp_path / "backup", "--data-dir", tmp_path / "new", "--new-device")
     assert "'family'" in said
     async with node(data_dir=named(tmp_path / "new")) as ada, node() as ben:
@@ -114,7 +114,7 @@ async def test_an_owner_who_has_left_on_her_old_computer_comes_back(tmp_path, ne
 async def test_a_key_of_the_application_is_not_replaced(tmp_path):
     async with node(data_dir=named(tmp_path / "old"), secret_key_hex=bytes(range(32)).hex()) as ada:
         await create(ada)
-        await ada.call("profile.backup", path=(path := named(tmp_path / "backup")))
+        await ada.call("profile.backup", path=(path := named(tmp_path / "backup")), unencrypted=True)
         params = {"path": path, "data_dir": named(tmp_path / "new"), "new_device": True}
         await refused(ada, "host_identity", "profile.restore", **params)
     assert not (tmp_path / "new").exists()

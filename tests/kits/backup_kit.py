@@ -66,5 +66,5 @@ def failing_sqlite(code: int, *, mode: str | None = None, query: str | None = No
 
 def night(folder: Path, password: str | None = None, *, to: str = "backup", **options) -> Written:
     """Back up to a file beside the profile."""
-    options = {"report": quiet, "files": True, "overwrite": True} | options
+    options = {"report": quiet, "files": True, "overwrite": True, "unencrypted": True} | options
     return back_up(folder, folder.with_name(to), password, **options)

@@ -32,9 +32,13 @@ async def back_up(host: Sidecar, folder: Path) -> str | None:
     """Return what is wrong, if anything. The profile of a release is backed up from outside, as by cron."""
     path, before = folder.with_suffix(".backup"), _stored(folder)
     if host.is_ours:
-        warnings = (await host.call("profile.backup", path=str(path), files=True, overwrite=True))["warnings"]
+        warnings = (
+            await host.call("profile.backup", path=str(path), files=True, overwrite=True, unencrypted=True)
+        )["warnings"]
     else:
-        work = partial(writing.back_up, folder, path, None, quiet, files=True, overwrite=True)
+        work = partial(
+            writing.back_up, folder, path, None, quiet, files=True, overwrite=True, unencrypted=True
+        )
         warnings = (await to_thread.run_sync(work)).warnings
     stayed = before.items() & _stored(folder).items()
     with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:

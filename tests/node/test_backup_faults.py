@@ -71,7 +71,7 @@ def lived(tmp_path_factory):
     async def live():
         async with node(data_dir=named(folder / "old")) as ada:
             await fill(ada, folder)
-            await ada.call("profile.backup", path=named(folder / "backup"), files=True)
+            await ada.call("profile.backup", path=named(folder / "backup"), files=True, unencrypted=True)
 
     folder = tmp_path_factory.mktemp("lived")
     anyio.run(live)
@@ -87,7 +87,9 @@ def old(lived, tmp_path, cheap_keys):
 
 
 def night(old, word="roses", report=quiet):
-    return writing.back_up(old, old.with_name("backup"), word, report, files=True, overwrite=True)
+    return writing.back_up(
+        old, old.with_name("backup"), word, report, files=True, overwrite=True, unencrypted=True
+    )
 
 
 def zero(path, start=0, size=None):
@@ -288,15 +290,19 @@ async def test_leaving_is_no_loss_and_cron_hears_of_a_new_or_damaged_profile(tmp
     params = {"path": named(backup), "files": True, "overwrite": True}
     async with node(data_dir=named(old)) as ada:
         topic = await fill(ada, tmp_path)
-        await ada.call("profile.backup", **params)
+        await ada.call("profile.backup", **params, unencrypted=True)
         await ada.call("topic.leave", topic_id=topic, discard=True)
-        result = await ada.call("profile.backup", **params)
+        result = await ada.call("profile.backup", **params, unencrypted=True)
         assert (result["damaged"], result["kept_as"]) == (False, None)
     async with node(data_dir=named(tmp_path / "new")) as new:
-        assert (tmp_path / (await new.call("profile.backup", **params))["kept_as"]).exists()
-    assert "another identity" in await terminal("backup", "--data-dir", old, "--overwrite", backup, code=1)
+        assert (tmp_path / (await new.call("profile.backup", **params, unencrypted=True))["kept_as"]).exists()
+    assert "another identity" in await terminal(
+        "backup", "--unencrypted", "--data-dir", old, "--overwrite", backup, code=1
+    )
     zero(old / "identity.json")
-    assert "identity.json" in await terminal("backup", "--data-dir", old, tmp_path / "other", code=1)
+    assert "identity.json" in await terminal(
+        "backup", "--unencrypted", "--data-dir", old, tmp_path / "other", code=1
+    )
 
 
 def large(folder, rows=1200):
@@ -510,6 +516,8 @@ def test_long_paths_of_windows_are_backed_up_and_restored(old, tmp_path, monkeyp
         for module, name in ((io, "open"), (os, "open"), (os, "stat"), (os, "scandir"), (os, "mkdir")):
             windows.setattr(module, name, limited(getattr(module, name)))
         backup = tmp_path / ("b" * 250)
-        assert not writing.back_up(old, backup, None, quiet, files=True, overwrite=False).is_damaged
+        assert not writing.back_up(
+            old, backup, None, quiet, files=True, overwrite=False, unencrypted=True
+        ).is_damaged
         restore(backup, tmp_path / "new", None, quiet)
     assert content(contents.deep(tmp_path / "new/blobs")) == content(contents.deep(old / "blobs"))

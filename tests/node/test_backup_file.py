@@ -33,7 +33,9 @@ def made(folder, password=None, report=quiet, overwrite=False):
     for name, data in (FILES | {"diary.txt": b"the application's", "blobs/partials.json": b"{}"}).items():
         (folder / "old" / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / "old" / name).write_bytes(data)
-    back_up(folder / "old", folder / "backup", password, report, files=True, overwrite=overwrite)
+    back_up(
+        folder / "old", folder / "backup", password, report, files=True, overwrite=overwrite, unencrypted=True
+    )
     return folder / "backup"
 
 
@@ -158,7 +160,7 @@ def test_a_refused_restore_says_why(tmp_path, cheap_keys, written_with, change, 
 def test_a_folder_without_a_profile_replaces_no_backup(tmp_path, name):
     before = (backup := made(tmp_path)).read_bytes()
     with pytest.raises(StorageError, match="no profile"):
-        back_up(tmp_path / name, backup, None, quiet, files=True, overwrite=True)
+        back_up(tmp_path / name, backup, None, quiet, files=True, overwrite=True, unencrypted=True)
     assert backup.read_bytes() == before
 
 

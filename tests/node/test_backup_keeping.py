@@ -65,7 +65,9 @@ def lived(tmp_path_factory):
         async with node(data_dir=named(folder / "old")) as ada:
             await fill(ada, folder / "album")
             await has_noted(folder / "old")
-            return await ada.call("profile.backup", path=named(folder / "backup"), files=True)
+            return await ada.call(
+                "profile.backup", path=named(folder / "backup"), files=True, unencrypted=True
+            )
 
     folder = tmp_path_factory.mktemp("lived")
     assert not anyio.run(live)["damaged"]
@@ -217,7 +219,11 @@ def test_a_topic_that_is_not_remembered_is_missed_too(ada):
 async def test_a_repair_and_a_deletion_keep_the_backup_but_leaving_does_not(ada):
     async def backed_up():
         result = await host.call(
-            "profile.backup", path=named(ada.with_name("backup")), files=True, overwrite=True
+            "profile.backup",
+            path=named(ada.with_name("backup")),
+            files=True,
+            overwrite=True,
+            unencrypted=True,
         )
         return result["kept_as"] and result["warnings"][0]
 
@@ -514,7 +520,16 @@ def test_cron_hears_which_files_it_may_not_read(ada):
     for path in (*closed, foreign):
         path.chmod(0)
     # In a user namespace of its own, root too is held to the modes.
-    line = ["unshare", "--user", *command(), "backup", "--data-dir", ada, "--files", ada.with_name("backup")]
+    line = [
+        "unshare",
+        "--user",
+        *command(),
+        "backup",
+        "--data-dir",
+        ada,
+        "--unencrypted",
+        ada.with_name("backup"),
+    ]
     env = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
     ended = subprocess.run(line, env=env, capture_output=True, text=True)
     for path in (*closed, foreign):

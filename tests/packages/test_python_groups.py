@@ -171,7 +171,7 @@ async def test_a_backup_brings_a_group_back(options, tmp_path):
         (room,) = await node.remembered()
         assert await room.state.get("rose") == "red"
         assert (await room.fetch(file)).bytes == b"a photo"
-        await node.backup(tmp_path / "second")
+        await node.backup(tmp_path / "second", unencrypted=True)
     assert b".data\0" in (tmp_path / "second").read_bytes()
     with pytest.raises(RpcError, match="not empty"):
         Kukuri.restore(tmp_path / "second", "found", **launch)

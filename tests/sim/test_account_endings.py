@@ -52,7 +52,15 @@ async def note(laptop):
 async def copy_of(town, laptop, folder, *, is_new):
     await laptop.quit()
     copy = town.laptop(WAYS["no DHT"])
-    back_up(laptop._profile, folder / "backup", None, lambda *_: None, files=False, overwrite=False)
+    back_up(
+        laptop._profile,
+        folder / "backup",
+        None,
+        lambda *_: None,
+        files=False,
+        overwrite=False,
+        unencrypted=True,
+    )
     restore(folder / "backup", copy._profile, None, lambda *_: None, new_device=is_new)
     await start_with_own_key(copy)
     return copy

@@ -112,7 +112,7 @@ async def test_a_restored_backup_keeps_its_standing(town, tmp_path):
     await ben.laptop.quit()
     for device in (ada, ben):
         path, profile = tmp_path / device.laptop.id, device.laptop._profile
-        back_up(profile, path, None, lambda *_: None, files=False, overwrite=False)
+        back_up(profile, path, None, lambda *_: None, files=False, overwrite=False, unencrypted=True)
         device.laptop.wipe()
         restore(path, device.laptop._profile, None, lambda *_: None, new_device=False)
     await ada.laptop.start()

@@ -35,7 +35,7 @@ async def founder(town, *, is_group=False):
 
 async def back_up(town, device):
     path = town.new_folder() / "backup"
-    await device.laptop.call("profile.backup", path=str(path))
+    await device.laptop.call("profile.backup", path=str(path), unencrypted=True)
     return path
 
 

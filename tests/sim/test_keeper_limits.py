@@ -178,7 +178,7 @@ async def test_a_restored_keeper_knows_the_limits_that_were_in_force(town, tmp_p
     await operator.restart(former - 1)
     await operator.served.laptop.quit()
     folder, backup = operator.served.laptop._profile, tmp_path / "backup"
-    back_up(folder, backup, None, lambda *_: None, files=True, overwrite=False)
+    back_up(folder, backup, None, lambda *_: None, files=True, overwrite=False, unencrypted=True)
     folder.rename(folder.with_name("lost"))
     restore(backup, folder, None, lambda *_: None)
     await operator.served.laptop.start()

@@ -303,7 +303,15 @@ async def test_a_backup_has_the_account(town, tmp_path, is_new):
     recovery = (await ada.call("account.create"))["recovery"]
     await put(ada, "theme", b"dark")
     await ada.quit()
-    back_up(ada._profile, tmp_path / "backup", None, lambda *_: None, files=False, overwrite=False)
+    back_up(
+        ada._profile,
+        tmp_path / "backup",
+        None,
+        lambda *_: None,
+        files=False,
+        overwrite=False,
+        unencrypted=True,
+    )
     warnings = restore(tmp_path / "backup", copy._profile, None, lambda *_: None, new_device=is_new)
     assert any("recovery secret" in one for one in warnings) == is_new
     assert not any("an owner" in one for one in warnings)

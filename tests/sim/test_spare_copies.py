@@ -73,7 +73,7 @@ async def test_a_backup_has_a_spare_copy_only_once_it_was_opened(town, is_folder
 
     async def backed_up():
         path, profile = town.new_folder() / "backup", town.new_folder()
-        result = await ben.laptop.call("profile.backup", path=str(path))
+        result = await ben.laptop.call("profile.backup", path=str(path), unencrypted=True)
         restore(path, profile, None, lambda *_: None)
         is_lacking = "backup_lacks_unfetched" in [one["code"] for one in result["notes"]]
         return any(profile.glob(f"blobs/**/{file['hash']}*")), is_lacking

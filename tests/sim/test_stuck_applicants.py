@@ -78,7 +78,7 @@ async def test_a_restored_member_gets_the_requests_from_the_others(town):
     await apply(eve, link, **through(ben))
     await has(eve, topic, "request", "held")
     await eve.quit()
-    made = await ben.call("profile.backup", path=str(path := town.new_folder() / "backup"))
+    made = await ben.call("profile.backup", path=str(path := town.new_folder() / "backup"), unencrypted=True)
     assert not made["damaged"]
     await ada.start()
     await lists(ada, topic, {eve: ""}, patience_s=20)

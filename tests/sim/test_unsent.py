@@ -172,7 +172,7 @@ async def test_a_wait_hinders_neither_writes_nor_a_leave(town):
 @in_town
 async def test_a_backup_warns_of_named_files_until_they_are_fetched(town, tmp_path, monkeypatch):
     async def counted(files=True):
-        made = await ada.laptop.call("profile.backup", path=str(next(paths)), files=files)
+        made = await ada.laptop.call("profile.backup", path=str(next(paths)), files=files, unencrypted=True)
         return re.findall(r"not fetched them: ([^.]+)", " ".join(made["warnings"]))
 
     ada, paths = await founder(town), (tmp_path / f"{at}.backup" for at in range(9))

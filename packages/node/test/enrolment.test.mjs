@@ -77,7 +77,7 @@ test("one line gives groups and the account a keeper", { timeout: 180_000 }, asy
   });
   await as("ada", (_, room) => until(async () => (await read(room)).includes("lovely")));
 
-  await run("backup", "--data-dir", at("keeper"), at("keeper.backup"));
+  await run("backup", "--unencrypted", "--data-dir", at("keeper"), at("keeper.backup"));
   assert.deepEqual(await keeper.stop(), [0, null]);
   await run("restore", at("keeper.backup"), "--data-dir", at("restored"));
   await startKeeper("restored", "--quota", "1T", "--bind", keeper.addresses[0]);

@@ -63,7 +63,7 @@ test("the key outlasts a restart and shows nowhere, and a locked profile is not 
   await new Promise((resolve) => room.on("rejoin", resolve));
   for (const method of ["node.info", "config.get", "log.get"]) shown.push(await node.call(method));
   if (process.platform === "linux") for (const name of ["cmdline", "environ"]) shown.push(fs.readFileSync(`/proc/${node.sidecar.pid}/${name}`, "utf8"));
-  await assert.rejects(node.backup(backup), /password/);
+  await assert.rejects(node.backup(backup, { unencrypted: true }), /sealed/);
   await node.backup(backup, { password: "thorn" });
   await Kukuri.restore(backup, { ...OPTIONS, dataDir: restored, password: "thorn", storageKey: OTHER });
 

@@ -241,5 +241,5 @@ test("a join, an account and a backup have notes", LIMIT, async () => {
   assert.deepEqual([typeof made.recovery, codesOf(made)], ["string", ["account_not_remembered"]]);
   const info = await fleeting.account.get();
   assert.equal(info.note, info.notes[0]?.message ?? null);
-  assert.ok(codesOf(await host.backup(join(folder, "backup"))).includes("backup_unencrypted"));
+  assert.ok(codesOf(await host.backup(join(folder, "backup"), { unencrypted: true })).includes("backup_unencrypted"));
 });

@@ -4,22 +4,40 @@ from __future__ import annotations
 
 import argparse
 
-from kukuri_sidecar.errors import FileExists
-from kukuri_sidecar.node.backup.writing import back_up
+from kukuri_sidecar.errors import FileExists, InvalidParams
+from kukuri_sidecar.node.backup.writing import IS_SEALED, back_up
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.paths import absolute
 from kukuri_sidecar.terminal.progress_bar import amount, shown
 from kukuri_sidecar.terminal.screen import console, warn
 from kukuri_sidecar.terminal.secret_files import read_password
+from kukuri_sidecar.terminal.streams import has_keyboard
+
+NO_PASSWORD = (
+    "a backup holds private keys, so it needs a password: give it with --password-file, or pass --unencrypted"
+)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Write the backup. Return 1 if somebody should look at the profile, as cron jobs ignore warnings."""
-    password = None
-    if arguments.ask_password or arguments.password_file is not None:
-        password = read_password(arguments.password_file)
-    if arguments.ask_password and read_password(None, "once more: ") != password:
+    if arguments.password_file is not None:
+        return _back_up(arguments, read_password(arguments.password_file))
+    if not arguments.ask_password:
+        try:
+            return _back_up(arguments, None)
+        except InvalidParams as exc:
+            if exc.details["path"] != "password":
+                raise
+            if arguments.unencrypted or not has_keyboard():
+                sealed = f"{IS_SEALED}: give it with --password-file"
+                raise UnusableInput(sealed if exc.message == IS_SEALED else NO_PASSWORD) from None
+    password = read_password(None)
+    if read_password(None, "once more: ") != password:
         raise UnusableInput("the two passwords differ")
+    return _back_up(arguments, password)
+
+
+def _back_up(arguments: argparse.Namespace, password: str | None) -> int:
     folder, path = absolute(arguments.data_dir), absolute(arguments.file)
     try:
         with shown("backing up") as report:
@@ -30,6 +48,7 @@ def run(arguments: argparse.Namespace) -> int:
                 report,
                 files=arguments.files,
                 overwrite=arguments.overwrite,
+                unencrypted=arguments.unencrypted,
                 storage_key=arguments.storage_key,
             )
     except FileExists:

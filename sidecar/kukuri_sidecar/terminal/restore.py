@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import sys
 
 from kukuri_sidecar.errors import WrongPassword
 from kukuri_sidecar.node.backup.restoring import restore
@@ -13,6 +12,7 @@ from kukuri_sidecar.terminal.paths import absolute
 from kukuri_sidecar.terminal.progress_bar import shown
 from kukuri_sidecar.terminal.screen import console, warn
 from kukuri_sidecar.terminal.secret_files import read_password
+from kukuri_sidecar.terminal.streams import has_keyboard
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -22,7 +22,7 @@ def run(arguments: argparse.Namespace) -> int:
     try:
         return _restore(arguments, None)
     except WrongPassword:
-        if not sys.stdin.isatty():
+        if not has_keyboard():
             raise UnusableInput("the backup is encrypted: give its password with --password-file") from None
     return _restore(arguments, read_password(None))
 

@@ -35,6 +35,13 @@ def is_interactive() -> bool:
     return os.isatty(0) and os.isatty(1) and os.environ.get("TERM") not in ("dumb", "unknown")
 
 
+def has_keyboard() -> bool:
+    """Return whether stdin is a terminal, at which somebody can answer a question."""
+    if sys.platform == "win32":
+        return _add_console_mode(STD_INPUT_HANDLE, 0)
+    return os.isatty(0)
+
+
 def stdin_lines() -> Iterator[str]:
     """Yield each line of stdin without its line ending. Yield nothing if stdin is closed."""
     if sys.stdin:

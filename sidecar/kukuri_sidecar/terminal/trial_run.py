@@ -48,7 +48,7 @@ def _use(host: Host, folder: Path) -> str | None:
     host.call("topic.publish", topic_id=group, payload_b64=content, if_isolated="queue")
     host.call("state.set", topic_id=group, key="key", value_b64=content)
     file = host.call("blob.add", topic_id=group, path=str(folder / "file"), copy=True)["hash"]
-    backup = host.call("profile.backup", path=str(folder / "backup"), files=True)
+    backup = host.call("profile.backup", path=str(folder / "backup"), unencrypted=True)
     found = [one["payload_b64"] for one in host.call("topic.history", topic_id=group)["messages"]]
     found.append(host.call("state.get", topic_id=group, key="key")["value_b64"])
     found.append(host.call("blob.read", hash=file)["data_b64"])

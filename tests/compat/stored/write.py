@@ -258,7 +258,7 @@ async def write_profile(expected: Json) -> None:
         for step in Life.STEPS:
             await step(life)
         await anyio.sleep(SAVED_S)
-        await ada.call("profile.backup", path=here("backup"), files=True)
+        await ada.call("profile.backup", path=here("backup"), files=True, unencrypted=True)
         expected |= {"answers": await life.answers(), "saved": life.saved, "written_s": time.time()}
 
 

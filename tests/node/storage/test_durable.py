@@ -74,9 +74,17 @@ def test_a_failing_disk_is_no_refusal(mac):
 
 def test_a_backup_passes_the_cache_before_it_replaces_another(mac, tmp_path):
     (tmp_path / PEERS_FILE).write_text("{}")
-    back_up(tmp_path, backup := tmp_path / "backup", None, lambda *_: None, files=False, overwrite=True)
+    back_up(
+        tmp_path,
+        backup := tmp_path / "backup",
+        None,
+        lambda *_: None,
+        files=False,
+        overwrite=True,
+        unencrypted=True,
+    )
     assert mac.flushes == ["full file", "full folder"]
     before, mac.error = backup.stat().st_ino, errno.EIO
     with pytest.raises(FileError):
-        back_up(tmp_path, backup, None, lambda *_: None, files=False, overwrite=True)
+        back_up(tmp_path, backup, None, lambda *_: None, files=False, overwrite=True, unencrypted=True)
     assert backup.stat().st_ino == before

@@ -91,10 +91,12 @@ def test_a_full_disk_does_not_stop_the_start(tmp_path, monkeypatch):
 
 
 async def test_a_backup_carries_the_number(folder, tmp_path, monkeypatch):
-    back_up(folder, tmp_path / "ours", None, lambda *_: None, files=True, overwrite=False)
+    back_up(folder, tmp_path / "ours", None, lambda *_: None, files=True, overwrite=False, unencrypted=True)
     with monkeypatch.context() as later:
         later.setattr(archive, "FORMAT", 2)
-        back_up(folder, tmp_path / "later", None, lambda *_: None, files=True, overwrite=False)
+        back_up(
+            folder, tmp_path / "later", None, lambda *_: None, files=True, overwrite=False, unencrypted=True
+        )
 
     async with node() as ada:
         with pytest.raises(RpcError) as refusal:

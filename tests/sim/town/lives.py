@@ -201,7 +201,7 @@ class Life(Mishaps, Departures, Defaults):
     async def restores(self, person, same_device=False):
         old, path = person.devices.pop(0), self.town.new_folder() / "backup"
         password = "correct horse battery" if "storage_key" in old.options else None
-        await old.call("profile.backup", path=str(path), files=True, password=password)
+        await old.call("profile.backup", path=str(path), files=True, password=password, unencrypted=True)
         await old.kill()
         person.devices.append(new := await self._buy(person, path, password, new_device=not same_device))
         new.never_in = old.never_in

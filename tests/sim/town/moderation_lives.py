@@ -328,11 +328,11 @@ class Life(ModeratedGroup):
         """The backup is from before or after the act."""
         path, is_stale, laptop = self.town.new_folder() / "backup", self.rng.random() < 0.5, device.laptop
         if is_stale:
-            await laptop.call("profile.backup", path=str(path), files=True)
+            await laptop.call("profile.backup", path=str(path), files=True, unencrypted=True)
         yield
         await sleep(self.rng.choice((0.05, 2)))
         if not is_stale:
-            await laptop.call("profile.backup", path=str(path), files=True)
+            await laptop.call("profile.backup", path=str(path), files=True, unencrypted=True)
         await laptop.kill()
         laptop.wipe()
         restore(path, laptop._profile, None, lambda *_: None, new_device=False)

@@ -17,8 +17,8 @@ export const isRestored = () => sessionStorage.getItem("restored") !== null;
 export function backup(shell: Shell) {
   if (!isTauri()) return nothing; // A browser has no paths.
   const words = shell.words.backup;
-  const password = (name: string, label: string) =>
-    html`<input type="password" name=${name} autocomplete="off" placeholder=${label} aria-label=${label} />`;
+  const password = (name: string, label: string, isRequired = false) =>
+    html`<input type="password" name=${name} ?required=${isRequired} autocomplete="off" placeholder=${label} aria-label=${label} />`;
   const form = (task: Task, controls: unknown) => {
     const own = outcome?.task === task ? outcome : null;
     return html`<form class="field" id=${task} @submit=${(event: SubmitEvent) => submit(shell, task, event)}>
@@ -29,7 +29,7 @@ export function backup(shell: Shell) {
   };
   return html`<section class="backup">
     <h2>${words.title}</h2>
-    ${form("save", html`${password("password", words.password)} ${password("again", words.again)} <button>${words.save.button}</button>`)}
+    ${form("save", html`${password("password", words.password, true)} ${password("again", words.again)} <button>${words.save.button}</button>`)}
     ${form(
       "restore",
       isRestored()
@@ -68,8 +68,7 @@ async function save({ words }: Shell, path: string, password?: string) {
   const node = await Kukuri.open();
   // The dialog has asked whether to replace the file.
   const { warnings } = await node.backup(path, { password, overwrite: true });
-  const translated = warnings.map((text) => (!password && text.includes("password") ? words.backup.unencrypted : text));
-  return [words.backup.save.done(path), ...translated].join(" ");
+  return [words.backup.save.done(path), ...warnings].join(" ");
 }
 
 async function restore(shell: Shell, path: string, password?: string) {

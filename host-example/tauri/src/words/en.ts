@@ -372,11 +372,10 @@ export const en = {
 
   backup: {
     title: "Backup",
-    password: "Password (recommended)",
+    password: "Password",
     again: "The password again",
     itsPassword: "Its password, if it has one",
     differ: "The two passwords differ.",
-    unencrypted: "It has no password, so whoever gets it can read your topics and write as you.",
     restart: "Restart now",
     save: {
       title: "Save a backup",

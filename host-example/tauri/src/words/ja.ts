@@ -409,11 +409,10 @@ export const ja: Words = {
 
   backup: {
     title: "バックアップ",
-    password: "パスワード（推奨）",
+    password: "パスワード",
     again: "パスワード（確認）",
     itsPassword: "パスワード（設定した場合）",
     differ: "パスワードが一致しません。",
-    unencrypted: "パスワードがないため、このファイルを手にした人は会話を読み、あなたとして書き込めます。",
     restart: "今すぐ再起動",
     save: {
       title: "バックアップを保存",
