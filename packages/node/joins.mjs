@@ -2,8 +2,8 @@
 export const MAX_WAYS = 8;
 export const MAX_PEERS = 64; // as many as `topic.join` takes
 const NAMING = ["topic", "derive", "topic_id", "password", "key_hex", "invitation"];
-// Repeated, the first would send a later request that is to wait, and the second would delete later messages.
-const FOR_ONE_CALL = ["ask_anyway", "discard"];
+// Repeated, the first would send a later request that is to wait, and the second would delete later messages. The third is about one removal.
+const FOR_ONE_CALL = ["ask_anyway", "discard", "same_device"];
 
 export class Joins {
   #ways = []; // each spelling of the room, oldest first

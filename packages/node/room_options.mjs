@@ -26,6 +26,7 @@ const OPTIONS = {
   remember: { calls: ["join"], params: (remember) => ({ remember }) },
   greeting: { calls: ["join"], params: (greeting) => greeting && { greeting } }, // A missing one is empty.
   askAnyway: { calls: ["join"], params: (ask_anyway) => ask_anyway && { ask_anyway } },
+  sameDevice: { calls: ["join"], params: (same_device) => same_device && { same_device } },
   peers: { calls: ["join", "create"], params: (bootstrap) => bootstrap && { bootstrap } },
   history: { calls: ALL, params: (history) => history && { history: history === "forever" ? { forever: true } : history === true ? {} : history } },
   discard: { calls: ALL, params: (discard) => discard && { discard } },

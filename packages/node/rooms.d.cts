@@ -77,6 +77,8 @@ export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = an
   greeting?: string;
   /** Ask for approval although another device of the account has asked. If an admin approves both, the user is two persons. */
   askAnyway?: boolean;
+  /** Join although this device was restored with a key that the group has removed. That lets the old computer in too, so it must be safe. */
+  sameDevice?: boolean;
   /** Applies lower limits of `history` even if they delete stored messages. It holds for this call only. */
   discard?: boolean;
   /** Tickets or addresses of members to dial. */
@@ -93,7 +95,7 @@ export interface RoomMember {
   person?: string;
 }
 
-export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "remember" | "greeting" | "askAnyway"> & {
+export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "remember" | "greeting" | "askAnyway" | "sameDevice"> & {
   /** `false` does not offer the group to the `keepers` of the configuration. */
   keeper?: boolean;
 };

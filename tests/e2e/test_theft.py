@@ -83,8 +83,7 @@ async def test_a_restored_device_that_was_removed_is_warned(tmp_path):
             await refused(old, "removed", "group.export", topic_id=topic)
         async with node(data_dir=named(tmp_path / "new")) as ben:
             await stands(ben, topic, "removed", ada)
-            for params in ({"topic_id": topic}, {"invitation": await invite(ada, topic)}):
-                assert "as a new device" in (await ben.call("topic.join", **params))["note"]
+            assert "as a new device" in (await ben.call("topic.join", topic_id=topic))["note"]
 
 
 @pytest.mark.parametrize("new_device", [False, True])

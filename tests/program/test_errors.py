@@ -74,6 +74,7 @@ CONTRACT = {
     "unknown_member": 1336,
     "in_doubt": 1337,
     "join_declined": 1338,
+    "device_key_shared": 1339,
     "limit_reached": 1400,
     "rate_limited": 1401,
     "unknown_blob": 1500,

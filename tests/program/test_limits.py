@@ -31,7 +31,7 @@ OF_ONE = """
     node.account.fetching.MAX_UNREADABLE node.discovery.public_records.MAX_LISTED
     node.discovery.publisher.MAX_REPEATS
     node.backup.archive.MAX_TOPICS node.backup.unfetched.MAX_COUNTED node.replication.unsent.MAX_COMPARED
-    node.shared_state.replica.MAX_WRITERS
+    node.shared_state.replica.MAX_WRITERS node.groups.shared_key.MAX_LEFT
     proto.quic.full_packets.MAX_AWAITED proto.quic.bounded.MAX_FLIGHTS proto.quic.bounded.MAX_EXTRA_BYTES
     node.streams.limits.MAX_STREAMS_PER_CONNECTION node.streams.limits.MAX_PUBLIC_STREAMS_PER_PEER
     node.streams.limits.MAX_CONNECTIONS_PER_PEER rpc.methods.streams.MAX_ALPN_BYTES

@@ -9,6 +9,7 @@ const BY_KIND = {
   blob_corrupt: "The file arrived damaged.",
   blob_too_large: "This file is too large.",
   closed: "This is no longer open.",
+  device_key_shared: "Joining would also let in the removed computer that your backup is from. Restore the backup as a new device.",
   disk_full: "The disk is full. Free some space, and try again.",
   file_error: "The file cannot be read or saved.",
   in_doubt: "An admin has to confirm this device first.",

@@ -43,6 +43,10 @@ def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
         if not (topic.is_group and "invitation" in topic.params):
             raise UnusableInput("--greeting goes with an invitation to a group")
         topic.params["greeting"] = checked_text(arguments.greeting, "--greeting")
+    if arguments.same_device:
+        if not (topic.is_group and "invitation" in topic.params):
+            raise UnusableInput("--same-device goes with an invitation to a group")
+        topic.params["same_device"] = True
     return topic
 
 

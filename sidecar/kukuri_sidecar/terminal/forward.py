@@ -41,7 +41,8 @@ def run(arguments: argparse.Namespace) -> int:
         # A port that is taken must not cost the invitation its only use.
         host.call("stream.close", stream=host.call("stream.forward", **params)["stream"])
         group = ChatGroup(lambda head, text: warn(head + text), lambda _: None)
-        group.open(host, own_id, {"invitation": encode_invitation(invitation), "bootstrap": arguments.peer})
+        entry = {"invitation": encode_invitation(invitation), "same_device": arguments.same_device}
+        group.open(host, own_id, {**entry, "bootstrap": arguments.peer})
         if not group.wait_until_in():
             return EXIT_NOT_LET_IN
         state = {"name": plain(arguments.name)[:NAME_CHARS]} if arguments.name else {}

@@ -34,7 +34,9 @@ export function backup(shell: Shell) {
       "restore",
       isRestored()
         ? html`<button type="button" class="strong" @click=${() => invoke("restart")}>${words.restart}</button>`
-        : html`${password("password", words.itsPassword)} <button>${words.restore.button}</button>`,
+        : html`${password("password", words.itsPassword)}
+            <label><input type="checkbox" name="newDevice" /> ${words.newDevice}</label>
+            <button>${words.restore.button}</button>`,
     )}
   </section>`;
 }
@@ -43,7 +45,7 @@ async function submit(shell: Shell, task: Task, event: SubmitEvent) {
   event.preventDefault();
   const words = shell.words.backup;
   const form = event.target as HTMLFormElement;
-  const { password, again = password } = Object.fromEntries(new FormData(form)) as Record<string, string>;
+  const { password, again = password, newDevice } = Object.fromEntries(new FormData(form)) as Record<string, string>;
   outcome = password === again ? null : { task, text: words.differ, isFailure: true };
   running = outcome ? null : task;
   shell.draw();
@@ -52,9 +54,9 @@ async function submit(shell: Shell, task: Task, event: SubmitEvent) {
     const saveAs = task === "save" ? `kanoko-${new Date().toISOString().slice(0, 10)}.backup` : null;
     const path = await invoke<string | null>("pick_backup", { title: words[task].title, saveAs });
     if (path === null) return;
-    outcome = { task, text: await { save, restore }[task](shell, path, password || undefined), isFailure: false };
+    outcome = { task, text: await { save, restore }[task](shell, path, password || undefined, Boolean(newDevice)), isFailure: false };
     // `form.reset()` would also rewrite the <output>, and take away the markers that lit-html draws by.
-    for (const input of form.querySelectorAll("input")) input.value = "";
+    for (const input of form.querySelectorAll<HTMLInputElement>("[type=password]")) input.value = "";
   } catch (error) {
     const reasons: Record<string, string> = words[task].failed;
     outcome = { task, text: (error instanceof KukuriError && reasons[error.kind]) || reasonOf(error), isFailure: true };
@@ -64,15 +66,15 @@ async function submit(shell: Shell, task: Task, event: SubmitEvent) {
   }
 }
 
-async function save({ words }: Shell, path: string, password?: string) {
+async function save({ words }: Shell, path: string, password: string | undefined) {
   const node = await Kukuri.open();
   // The dialog has asked whether to replace the file.
   const { warnings } = await node.backup(path, { password, overwrite: true });
   return [words.backup.save.done(path), ...warnings].join(" ");
 }
 
-async function restore(shell: Shell, path: string, password?: string) {
-  const { warnings } = await Kukuri.restore(path, { password });
+async function restore(shell: Shell, path: string, password: string | undefined, newDevice: boolean) {
+  const { warnings } = await Kukuri.restore(path, { password, newDevice });
   sessionStorage.setItem("restored", "");
   localStorage.removeItem("world"); // Its positions belong to the present profile's history.
   return [shell.words.backup.restore.done, ...warnings].join(" ");

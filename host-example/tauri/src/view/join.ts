@@ -1,4 +1,4 @@
-import { html } from "lit-html";
+import { html, nothing } from "lit-html";
 import { KukuriError } from "tauri-plugin-kukuri-api";
 
 import { readEntry } from "../entry.ts";
@@ -14,7 +14,7 @@ export function joinForm(shell: Shell, button: string) {
     const field = (event.target as HTMLFormElement).elements.namedItem("entry") as HTMLInputElement;
     const text = field.value;
     field.value = "";
-    if (!(await enter(shell, text))) field.value ||= text;
+    if (!(await enter(shell, text, event.submitter?.id === "same-device"))) field.value ||= text;
   };
   return html`<form class="join" @submit=${submit} @input=${() => refuse(shell, "")}>
     <label for="join">${words.nav.join}</label>
@@ -23,12 +23,13 @@ export function joinForm(shell: Shell, button: string) {
       <button class="strong" aria-label=${words.nav.join}>${button}</button>
     </div>
     <p class="refusal" role="alert">${shell.refusal}</p>
+    ${shell.refusal === words.join.keyShared ? html`<button class="quiet" id="same-device">${words.join.sameDevice}</button>` : nothing}
   </form>
   <button class="quiet open-private" @click=${() => openPrivate(shell)}>${words.private.open}</button>`;
 }
 
 /** Join a topic or follow an invitation. On failure, show the reason below the field and return false. */
-export async function enter(shell: Shell, text: string): Promise<boolean> {
+export async function enter(shell: Shell, text: string, sameDevice = false): Promise<boolean> {
   const { words, live, talks } = shell;
   const entry = readEntry(text);
   refuse(shell, "");
@@ -37,7 +38,7 @@ export async function enter(shell: Shell, text: string): Promise<boolean> {
       await shell.enter(await talks.join(entry.name));
       if (entry.changes.length) shell.say([words.join.as(entry.name), ...entry.changes.map((one) => words.join[one])].join(" "));
     } else if (entry.kind === "topicInvitation") {
-      const room = await talks.join({ invitation: entry.invitation });
+      const room = await talks.join({ invitation: entry.invitation }, { sameDevice });
       await shell.enter(room);
       if (!room.standing) shell.say(words.join.as(room.name ?? room.id.slice(0, 12)));
     } else if (entry.kind === "invitation") {
@@ -63,6 +64,7 @@ function explain({ words }: Shell, error: unknown): string {
   for (const why of ["expired", "used", "withdrawn"] as const) {
     if (error.kind === `invitation_${why}`) return words.group.standing[why].join(" ");
   }
+  if (error.kind === "device_key_shared") return words.join.keyShared;
   if (error.kind === "invalid_peer") return error.details.reason === "own id" ? words.join.own : words.join.damaged;
   return error.kind === "dial_timeout" || error.kind === "no_addresses" ? words.join.unreachable : reasonOf(error);
 }

@@ -31,6 +31,8 @@ export const en = {
     newer: "This invitation needs a newer Kanoko. Please update it.",
     own: "This is your own invitation. Send it to a friend.",
     unreachable: "Whoever invited you does not answer. Ask them to open Kanoko and send a new invitation.",
+    keyShared: "This would also let in the removed computer that your backup is from. If it was stolen, restore the backup again as a new device, in the settings.",
+    sameDevice: "The old computer is safe: join",
     connecting: "Connecting …",
     connected: "You are connected.",
   },
@@ -376,6 +378,7 @@ export const en = {
     again: "The password again",
     itsPassword: "Its password, if it has one",
     differ: "The two passwords differ.",
+    newDevice: "As a new device, because the old one was stolen",
     restart: "Restart now",
     save: {
       title: "Save a backup",

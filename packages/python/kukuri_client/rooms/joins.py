@@ -23,6 +23,7 @@ class Joins:
         given = {name: value for name, value in deepcopy(params).items() if value is not None}
         given.pop("ask_anyway", None)  # Repeated, it would send a later request that is to wait.
         given.pop("discard", None)  # Repeated, it would delete later messages.
+        given.pop("same_device", None)  # It is about one removal.
         way = {name: given.pop(name) for name in NAMING if name in given}
         peers = dict.fromkeys([*given.get("bootstrap", ()), *self._options.get("bootstrap", ())])
         if "history" in given:

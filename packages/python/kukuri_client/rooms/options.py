@@ -84,6 +84,8 @@ class JoinOptions(EntryOptions, total=False):
     """For the admins, if the invitation needs approval: up to 256 bytes, which all members can read."""
     ask_anyway: bool
     """Ask for approval although another device of the account has. That can make the user two persons."""
+    same_device: bool
+    """Join with a restored key that the group has removed. That lets the old computer in too."""
     password: str
     """Makes the room private. A different password leads to a different room. Use six random words."""
     key: str
@@ -124,6 +126,8 @@ def join_params(which: str, options: JoinOptions) -> Json:
         params.update(require_well_formed({"greeting": greeting}))
     if ask_anyway := options.get("ask_anyway"):
         params["ask_anyway"] = ask_anyway
+    if same_device := options.get("same_device"):
+        params["same_device"] = same_device
     is_invitation = options.get("invitation_only") or _is_invitation(which)
     params.update({"invitation": which} if is_invitation else {"topic": tidy_name(which)[0]})
     return {**params, **settings(options)}

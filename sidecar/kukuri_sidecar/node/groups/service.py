@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -14,6 +13,7 @@ from msgspec.structs import replace
 from kukuri_sidecar.common_types import NeighborDownReason, Standing
 from kukuri_sidecar.errors import ModeMismatch, StorageError
 from kukuri_sidecar.node.groups.names import log_name, requests_name
+from kukuri_sidecar.node.groups.shared_key import SharedKey
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
@@ -45,8 +45,8 @@ GROUPS_SHOW = (
 )
 SHARES_KEY = Note(
     "restored_key_shared",
-    "this device was removed, and was restored with the key of its original, so a new invitation lets that "
-    "computer in too: if it was stolen, have yourself removed, and restore the backup as a new device",
+    "this device was removed, and was restored with the key of its original, so a new invitation would let "
+    "that computer in too: restore the backup as a new device, or if it is safe, join with `same_device`",
 )
 
 
@@ -76,15 +76,15 @@ class Groups(Service):
         self.on_change: Callable[[], None] = lambda: None
         self.on_neighbor_down: Callable[[TopicId, EndpointId], None] = lambda _group, _peer: None
         self.is_prepared = False
-        self._is_restored: bool | None = None
+        self.shared_key: SharedKey | None = None
         topics.parts[Place.GROUP] = partial(GroupPart, service=self)
 
     def prepare(self) -> None:
         """Load what only groups need. Blocks: call it in a thread."""
         _import_modules()
-        if self._is_restored is None and (profile := self.history.disk.profile):
+        if not self.is_prepared and (profile := self.history.disk.profile):
             self.former_keys = identity.former_keys(profile)
-            self._is_restored = os.path.lexists(profile.path / identity.RESTORED_FILE)
+            self.shared_key = SharedKey.of(profile)
         self.is_prepared = True
 
     async def create(
@@ -153,16 +153,15 @@ class Groups(Service):
             membership.requests.joined()
 
     def join_warning(self, topic_id: TopicId, offer: TopicKeys | None) -> Note | None:
-        """Warn of a link that does nothing, and warn a restored device that was removed until it is back."""
+        """Warn of a link that does nothing, and warn a restored device that was removed until it asks again."""
         membership = self.open.get(topic_id)
         if membership and membership.group.is_in and isinstance(offer, GroupKeys):
             from kukuri_sidecar.node.groups.warnings import of_link
 
             return of_link(membership.group, offer)
-        if not (self._is_restored and membership) or membership.group.is_in:
+        if not (self.shared_key and membership and membership.group.is_removed):
             return None
-        grants = membership.group.log.devices_with(self.context.secret.endpoint_id)
-        return SHARES_KEY if any(one.removals for one in grants) else None
+        return SHARES_KEY if self.shared_key.was_removed(membership.group) else None
 
     def fill(self) -> Fill:
         """Return the devices of the largest group, the fullest share of a log, and the most declines."""
@@ -194,9 +193,10 @@ class GroupPart(Part):
         self._membership: Membership | None = None
 
     async def load(self, settings: TopicSettings) -> None:
-        """Read the log. Raises InvitationExpired, or NotPermitted for the key of another person."""
+        """Read the log. Raises InvitationExpired, DeviceKeyShared, or NotPermitted for another person's key."""
         if not isinstance(settings.keys, GroupKeys):
             return
+        is_first = self._membership is None
         if self._membership is None:
             if not self._service.is_prepared:
                 await anyio.to_thread.run_sync(self._service.prepare)
@@ -204,6 +204,8 @@ class GroupPart(Part):
 
             self._membership = await Membership.load(self._service, self.topic, settings.keys)
         self._membership.check(settings.keys)
+        if shared_key := self._service.shared_key:
+            shared_key.check(self._membership.group, settings.keys, is_first=is_first)
 
     def apply(self, before: TopicSettings | None) -> None:
         """Take the keys of a further invitation, and look for the members."""
@@ -262,6 +264,9 @@ class GroupPart(Part):
         name, profile = log_name(self.topic.topic_id), self._service.history.disk.profile
         if profile and self.topic.keys:
             requests, writer = requests_name(self.topic.topic_id), self._service.history.disk.writer
+            shared_key, membership = self._service.shared_key, self._membership
+            if shared_key and membership and shared_key.was_removed(membership.group):
+                await writer.call(shared_key.note_leave, membership.group)
             profile.report(name, None)
             await writer.call(profile.report, requests, None)  # A write that is under way may still fail.
             await writer.call(profile.remove, requests, name, *backup_names(name))

@@ -1,0 +1,69 @@
+"""Keeps a restored device from bringing a removed key back into a group, as a thief may have that key too."""
+
+from __future__ import annotations
+
+import hmac
+import os
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from kukuri_sidecar.errors import DeviceKeyShared, StorageError
+from kukuri_sidecar.node.storage.identity import RESTORED_FILE
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.wire.group_keys import GroupKeys
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.proto.group.group import Group
+
+MAX_LEFT = 1024  # Ours: far more groups than ever remove one device. The oldest is forgotten.
+REFUSAL = (
+    "this device was removed from the group, and was restored with the key of its original, so joining would "
+    "let that computer back in too: restore the backup into an empty folder as a new device (`new_device`, "
+    "--new-device), or if the old computer is safe, join with `same_device` (--same-device)"
+)
+
+
+class SharedKey:
+    """The device key of a profile that was restored in the ordinary way."""
+
+    def __init__(self, profile: Profile) -> None:
+        self._profile = profile
+        # A leave erases the log that shows the removal, so the file has a mark for each such group.
+        self._left: list[bytes] = []
+        with suppress(StorageError):
+            self._left = (profile.read(RESTORED_FILE) or b"").split()
+
+    @classmethod
+    def of(cls, profile: Profile) -> SharedKey | None:
+        """Return None unless a restore has kept the key. Blocks."""
+        return cls(profile) if os.path.lexists(profile.path / RESTORED_FILE) else None
+
+    def was_removed(self, group: Group) -> bool:
+        """Return whether this device is out of the group, and knows that its key has been removed from it."""
+        if group.own:
+            return False
+        grants = group.log.devices_with(group.device.endpoint_id)
+        return any(one.removals for one in grants) or _mark(group) in self._left
+
+    def check(self, group: Group, offer: GroupKeys, *, is_first: bool) -> None:
+        """Raise DeviceKeyShared if the removed key would ask with ``offer``. ``is_first``: it has no other."""
+        from kukuri_sidecar.proto.group.asking import renewed
+
+        if not (offer.refuses_shared_key and self.was_removed(group)):
+            return
+        held = group.keys
+        taken = held if offer is held else renewed(group.roster, group.device.endpoint_id, held, offer)
+        if is_first or (taken.ticket, taken.nonce) != (held.ticket, held.nonce):
+            raise DeviceKeyShared(REFUSAL)
+
+    def note_leave(self, group: Group) -> None:
+        """Remember a removal whose log is about to be erased. Blocks: call it in the storage thread."""
+        if (mark := _mark(group)) not in self._left:
+            self._left = [*self._left, mark][-MAX_LEFT:]
+            with suppress(StorageError):  # A full disk must not keep the user from leaving.
+                self._profile.write(RESTORED_FILE, b"\n".join(self._left))
+
+
+def _mark(group: Group) -> bytes:
+    """Return a name for the group that means nothing without the device's key, as the file is not sealed."""
+    return hmac.digest(group.device.seed, b"removed from " + group.keys.topic_id, "sha256")[:8].hex().encode()
