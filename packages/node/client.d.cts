@@ -118,7 +118,7 @@ export interface ProviderHandlers {
   publish?(question: ProviderRequestEvent, timeout: AbortSignal): unknown;
   /** Who is in `question.topic_id`? Let them know `question.ticket` too. Asked now and then while it is joined. */
   rendezvous?(question: ProviderRequestEvent, timeout: AbortSignal): Found | Promise<Found>;
-  /** May the stranger `question.endpoint_id` connect? Only `true` within 0.8 s admits it. A bare `Sidecar` also admits on `undefined`, and after 1 s without an answer. */
+  /** May the stranger `question.endpoint_id` connect? Only `true` within 0.8 s admits it. A bare `Sidecar` waits 1 s, and also admits on `undefined`. It is asked about those who have called already, too. */
   admission?(question: ProviderRequestEvent, timeout: AbortSignal): boolean | void | Promise<boolean | void>;
 }
 

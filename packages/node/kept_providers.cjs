@@ -21,7 +21,7 @@ class KeptProviders {
   async add([name, handlers, options], ready) {
     const { admission } = handlers;
     /** @type {Entry} */
-    const entry = { args: [name, admission ? { ...handlers, admission: Object.assign(strict(admission.bind(handlers)), { isStrict: true }) } : { ...handlers }, options] };
+    const entry = { args: [name, admission ? { ...handlers, admission: strict(admission.bind(handlers)) } : { ...handlers }, options] };
     const stop = async () => {
       if (!this.#entries.delete(entry)) return;
       const provider = await entry.at?.provider.catch(() => null);

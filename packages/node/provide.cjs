@@ -23,7 +23,7 @@ class Providers {
       const replaced = this.#named.get(name);
       this.#named.set(name, provider); // The first question may be read together with the answer.
       try {
-        await this.#sidecar.call("provider.register", { name, kinds, ...(provider.handlers.admission?.isStrict && { if_silent: "refuse" }) });
+        await this.#sidecar.call("provider.register", { name, kinds });
       } catch (error) {
         if (replaced) this.#named.set(name, replaced);
         else await this.#forget(name);
@@ -83,7 +83,7 @@ class Providers {
       }
     } catch (error) {
       const text = [...`${error?.message ?? error}`].slice(0, MAX_ERROR_CHARS).join("");
-      // This goes first, because silence would admit the peer if `onError` is slow.
+      // This goes first, as `onError` may be slow.
       respond({ error: readable(text) || "failed" }).catch(() => {}); // the sidecar is gone: its death is told elsewhere
       await report(error, question, onError);
     }

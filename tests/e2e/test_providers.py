@@ -133,7 +133,7 @@ async def test_the_host_decides_who_comes_in() -> None:
 async def test_a_provider_is_registered_before_the_node_has_a_socket() -> None:
     """The first request of a process, and a start that fails in between, must not lose it."""
     async with sidecar() as host, node() as stranger:
-        door = await host.call("provider.register", name="door", kinds=["admission"], if_silent="refuse")
+        door = await host.call("provider.register", name="door", kinds=["admission"])
         assert door == {"replaced": False}
         taken = {"net": {"bind_v4": stranger.info["bound"][0], "bind_v6": None}}
         with pytest.raises(RpcError, match="invalid_config"):

@@ -170,7 +170,6 @@ class Providers:
             self._wake()
 
         params = {"name": provider.name, "kinds": list(provider.handlers)}
-        params |= {"if_silent": "refuse"} if "admission" in provider.handlers else {}
         request = provider.request = Request("provider.register", params, on_answer)
         self._session().send(request)
         return request
