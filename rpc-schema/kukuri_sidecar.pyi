@@ -11,7 +11,7 @@ elif sys.version_info >= (3, 11):
 else:
     from typing import TypedDict
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "profile_too_new", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "last_copy", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_caught_up", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "join_declined", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "profile_too_new", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "last_copy", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_caught_up", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "join_declined", "device_key_shared", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class EventHeader(TypedDict, total=False):
     """The fields common to all events. Type-specific fields follow in the same JSON object."""
@@ -1997,7 +1997,9 @@ class ProfileBackupParams(TypedDict, total=False):
     path: Required[str]
     """Absolute path of the backup."""
     password: str | None
-    """The backup's password; its Unicode normalisation does not matter. null: the backup is not encrypted."""
+    """Encrypts the backup; its Unicode normalisation does not matter. Empty or null: none."""
+    unencrypted: bool
+    """true: without a `password`, write the private keys in plain. false: refuse that."""
     files: bool
     """false: leave out the files that are stored in the profile."""
     overwrite: bool
@@ -2986,6 +2988,8 @@ class TopicJoinParams(TypedDict, total=False):
     """With an invitation that needs approval: up to 256 bytes of UTF-8 for the admins, which all members can read. Joining with the invitation again replaces it. null: empty. Other invitations ignore it."""
     ask_anyway: bool
     """true: send this device's request for approval although another device of the account has asked. If an admin approves both, the user is two persons. Other joins ignore it."""
+    same_device: bool
+    """true: use the invitation although this device was restored with a key that the group has removed, which lets the old computer in too. false: fail with `device_key_shared`."""
     access: Literal["keeper", "private", "public"] | None
     """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check."""
     follow: FollowParams | None

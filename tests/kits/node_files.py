@@ -44,6 +44,7 @@ FORKED = {
     "requests",
     "restart",
     "rooms",
+    "safe_defaults",
     "state",
     "streams",
     "tables",
@@ -55,6 +56,7 @@ FORKED = {
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("changes", "early", "first_catch_up", "moderation", "packaged", "previews", "realms", "tables_edits"),
+    "safe_defaults",
 }
 SUFFIX = ".test.mjs"
 
