@@ -2,7 +2,7 @@
 
 import pytest
 
-from e2e.groups import bring, create, enter, entries, invite, lists, pause, put, reads, say, shows, texts
+from e2e.groups import bring, create, enter, entries, lists, pause, put, reads, say, shows, texts
 from e2e.hosts import refused, until
 from e2e.test_backup import terminal
 from peers.sidecar import named, node

@@ -13,7 +13,7 @@ from kukuri_sidecar.terminal.screen import console, warn
 from kukuri_sidecar.terminal.secret_files import read_password
 from kukuri_sidecar.terminal.streams import has_keyboard
 
-NO_PASSWORD = (
+WOULD_LEAK = (
     "a backup holds private keys, so it needs a password: give it with --password-file, or pass --unencrypted"
 )
 
@@ -30,7 +30,7 @@ def run(arguments: argparse.Namespace) -> int:
                 raise
             if arguments.unencrypted or not has_keyboard():
                 sealed = f"{IS_SEALED}: give it with --password-file"
-                raise UnusableInput(sealed if exc.message == IS_SEALED else NO_PASSWORD) from None
+                raise UnusableInput(sealed if exc.message == IS_SEALED else WOULD_LEAK) from None
     password = read_password(None)
     if read_password(None, "once more: ") != password:
         raise UnusableInput("the two passwords differ")

@@ -153,7 +153,7 @@ class Groups(Service):
             membership.requests.joined()
 
     def join_warning(self, topic_id: TopicId, offer: TopicKeys | None) -> Note | None:
-        """Warn of a link that does nothing, and warn a restored device that was removed until it asks again."""
+        """Warn of a link that does nothing, and warn a removed, restored device until it asks again."""
         membership = self.open.get(topic_id)
         if membership and membership.group.is_in and isinstance(offer, GroupKeys):
             from kukuri_sidecar.node.groups.warnings import of_link
@@ -193,7 +193,7 @@ class GroupPart(Part):
         self._membership: Membership | None = None
 
     async def load(self, settings: TopicSettings) -> None:
-        """Read the log. Raises InvitationExpired, DeviceKeyShared, or NotPermitted for another person's key."""
+        """Read the log. Raises InvitationExpired, DeviceKeyShared, or NotPermitted for a foreign key."""
         if not isinstance(settings.keys, GroupKeys):
             return
         is_first = self._membership is None

@@ -46,7 +46,7 @@ class SharedKey:
         return any(one.removals for one in grants) or _mark(group) in self._left
 
     def check(self, group: Group, offer: GroupKeys, *, is_first: bool) -> None:
-        """Raise DeviceKeyShared if the removed key would ask with ``offer``. ``is_first``: it has no other."""
+        """Raise DeviceKeyShared if the removed key would ask with ``offer``. ``is_first``: a new topic."""
         from kukuri_sidecar.proto.group.asking import renewed
 
         if not (offer.refuses_shared_key and self.was_removed(group)):
