@@ -2168,6 +2168,8 @@ export interface ProfileBackupParams {
   files?: boolean;
   /** true: replace an earlier backup at `path`. Default: false. */
   overwrite?: boolean;
+  /** true: fail with `invalid_params` if `password` has outer white space, unusual spaces or invisible characters. false: take any password. Default: true. */
+  check_secret?: boolean;
 }
 
 /** Result of `profile.backup`. */
@@ -3216,10 +3218,12 @@ export interface TopicJoinParams {
   index?: Array<string> | null;
   /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic. Default: null. */
   free_files?: boolean | "expired" | null;
-  /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Default: null. */
+  /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Use six random words: see `check_secret`. Default: null. */
   password?: string | null;
   /** Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label. Default: null. */
   key_hex?: string | null;
+  /** true: for a topic that the profile does not have, fail with `invalid_params` if `key_hex` is plainly not random, or if `password` has under 15 bytes, is the manual's placeholder, or has outer white space, unusual spaces or invisible characters. false: take any secret, as is needed for a topic that exists already. Default: true. */
+  check_secret?: boolean;
   /** A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned. Default: null. */
   invitation?: string | null;
   /** With an invitation that needs approval: up to 256 bytes of UTF-8 for the admins, which all members can read. Joining with the invitation again replaces it. null: empty. Other invitations ignore it. Default: null. */

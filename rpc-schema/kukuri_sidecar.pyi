@@ -2004,6 +2004,8 @@ class ProfileBackupParams(TypedDict, total=False):
     """false: leave out the files that are stored in the profile."""
     overwrite: bool
     """true: replace an earlier backup at `path`."""
+    check_secret: bool
+    """true: fail with `invalid_params` if `password` has outer white space, unusual spaces or invisible characters. false: take any password."""
 
 class ProfileBackupResult(TypedDict, total=False):
     """Result of `profile.backup`."""
@@ -2979,9 +2981,11 @@ class TopicJoinParams(TypedDict, total=False):
     free_files: bool | Literal["expired"] | None
     """true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic."""
     password: str | None
-    """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not."""
+    """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Use six random words: see `check_secret`."""
     key_hex: str | None
     """Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label."""
+    check_secret: bool
+    """true: for a topic that the profile does not have, fail with `invalid_params` if `key_hex` is plainly not random, or if `password` has under 15 bytes, is the manual's placeholder, or has outer white space, unusual spaces or invisible characters. false: take any secret, as is needed for a topic that exists already."""
     invitation: str | None
     """A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned."""
     greeting: str | None
@@ -2991,7 +2995,7 @@ class TopicJoinParams(TypedDict, total=False):
     same_device: bool
     """true: use the invitation although this device was restored with a key that the group has removed, which lets the old computer in too. false: fail with `device_key_shared`."""
     access: Literal["keeper", "private", "public"] | None
-    """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check."""
+    """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: any, except that a name alone fails if the profile has a private topic or a group of that name, and not the public one."""
     follow: FollowParams | None
     """Also open a cursor as `topic.follow` does, before the first message can arrive."""
     visitor: bool | None

@@ -18,6 +18,8 @@ export class Joins {
     if (way.invitation) this.#greeting = greeting;
     const before = this.#options;
     this.#options = { ...before, ...options, access: joined.access, presence: joined.presence };
+    // A new sidecar may not know that the room exists, and must not refuse the secret that the last one took.
+    if (way.password || way.key_hex || "check_secret" in this.#options) this.#options.check_secret = false;
     this.#options.bootstrap = [...new Set([...bootstrap, ...(before.bootstrap ?? [])])].slice(0, MAX_PEERS);
     if (options.state) this.#options.state = { ...before.state, ...options.state }; // `{}` keeps a limit.
     if (history) {

@@ -23,6 +23,8 @@ const OPTIONS = {
   invitationOnly: { calls: ["join"] },
   password: { calls: ["join"], params: (password) => ({ password }) },
   key: { calls: ["join"], params: (key_hex) => ({ key_hex }) },
+  checkSecret: { calls: ["join"], params: (check_secret) => ({ check_secret }) },
+  access: { calls: ["join"], params: (access) => ({ access }) },
   remember: { calls: ["join"], params: (remember) => ({ remember }) },
   greeting: { calls: ["join"], params: (greeting) => greeting && { greeting } }, // A missing one is empty.
   askAnyway: { calls: ["join"], params: (ask_anyway) => ask_anyway && { ask_anyway } },
@@ -66,6 +68,8 @@ export function joinParams(which, options, tidyName) {
   const text = which?.invitation ?? which;
   if (typeof text !== "string") throw new TypeError("join needs a room's name or an invitation");
   const named = isName(which) && !options.invitationOnly ? { topic: tidyName(text).name } : { invitation: text };
+  // Otherwise a stranger's group of the same name could lock the app out of its lobby.
+  if (options.invitationOnly === false && named.topic !== undefined && !params.password && !params.key_hex) params.access ??= "public";
   return Object.fromEntries(Object.entries({ ...named, ...params }).filter(([, value]) => value !== undefined));
 }
 
@@ -79,8 +83,8 @@ export const localOptions = ({ schema, names }) => ({ schemas: schemasOf(schema)
  * Warns if a name has led to a public room. The name is left out, as it may be a part of a secret.
  * @param {Pick<Room, "id" | "access">} room @param {unknown} which @param {JoinOptions} options
  */
-export function warnIfPublic(room, which, { invitationOnly }) {
-  if (room.access === "public" && isName(which) && invitationOnly !== false) warnOnce(PUBLIC, `public ${room.id}`);
+export function warnIfPublic(room, which, { invitationOnly, access }) {
+  if (room.access === "public" && isName(which) && invitationOnly !== false && access !== "public") warnOnce(PUBLIC, `public ${room.id}`);
 }
 
 /**

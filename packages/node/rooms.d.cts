@@ -53,12 +53,16 @@ export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = an
   schema?: RoomSchema<Data, Value, DataIn, ValueIn>;
   /** Turns on `setName`, `rename` and the `name` of `people`. Pass it in every run. */
   names?: boolean;
-  /** `true` refuses all but an invitation, link or recovery key: use it for pasted text. `false` takes any name without a warning. */
+  /** `true` refuses all but an invitation, link or recovery key: use it for pasted text. `false` takes any name without a warning, also that of a private room or a group. */
   invitationOnly?: boolean;
   /** Makes the room private. A different password leads to a different room. Use six random words. */
   password?: string;
   /** Makes the room private with 32 random bytes, as 64 hex digits. */
   key?: string;
+  /** `false` takes a password or key that is easy to guess or hard to type, as is needed for a room that exists already. */
+  checkSecret?: boolean;
+  /** Fails with `access_mismatch` unless the room has this access. `"public"` enters a public room although a private one or a group has its name. */
+  access?: "public" | "private" | "keeper";
   /** Keep messages, and exchange them with members who were away. `"forever"` keeps 1 GiB of any age, as does `true` in a new private room. `true` never lowers limits. */
   history?: boolean | "forever" | HistoryParams;
   /** Turns on `room.state`. `true` holds up to 256 MiB, and never lowers the room's limit. */
@@ -95,7 +99,7 @@ export interface RoomMember {
   person?: string;
 }
 
-export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "remember" | "greeting" | "askAnyway" | "sameDevice"> & {
+export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "checkSecret" | "access" | "remember" | "greeting" | "askAnyway" | "sameDevice"> & {
   /** `false` does not offer the group to the `keepers` of the configuration. */
   keeper?: boolean;
 };
@@ -880,8 +884,8 @@ export interface Rooms {
   notifications<Data = any>(options?: NotificationOptions): AsyncIterableIterator<{ room: Room<Data>; message: RoomMessage<Data> }>;
   /** Resolves when the sidecar has the subscription. Each call is a feed of its own, which goes on after a restart with `restarted`, whatever the filter. `signal` ends it. */
   subscribe<Type extends string = string>(filter?: EventFilter<Type>, options?: { signal?: AbortSignal }): Promise<EventFeed<EventOf<Type>>>;
-  /** Writes the profile into one file, which needs a `password` unless `unencrypted` is true. `files: false` leaves out the stored files, and `overwrite` replaces an earlier backup. */
-  backup(path: string, options?: { password?: string; unencrypted?: boolean; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; notes: Note[]; damaged: boolean; kept_as: string | null }>;
+  /** Writes the profile into one file, which needs a `password` unless `unencrypted` is true. `files: false` leaves out the stored files, and `overwrite` replaces an earlier backup. `checkSecret: false` takes a password that is hard to type. */
+  backup(path: string, options?: { password?: string; unencrypted?: boolean; checkSecret?: boolean; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; notes: Note[]; damaged: boolean; kept_as: string | null }>;
   /**
    * Waits for the writes that are on their way, ends the iterators and stops the sidecar. It leaves no room and deletes nothing.
    * If not everything could be saved, it warns and resolves to the cause and its remedy, otherwise to null. A page always gets null.

@@ -15,6 +15,7 @@ from kukuri_client import Kukuri, Sidecar
 from app.kanoko import SIDECAR, choose_file, goes, invoke, sidecar_of, window
 from app.webdriver import Window
 from inputs.test_pasted_peers import PEER_FORMS
+from kits.room_secrets import OTHER_PASSWORD, PASSWORD
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
 TOPIC = "allotment gardens"
@@ -197,17 +198,15 @@ def test_a_name_and_a_password_determine_a_private_topic(
     display: str, network: dict[str, str], tmp_path: Path
 ) -> None:
     with window(display, tmp_path, network) as one:
-        join_private(one, "staff", "correct horse")
-        same = invoke(
-            one, "call", method="topic.join", params={"topic": "staff", "password": "correct horse"}
-        )
+        join_private(one, "staff", PASSWORD)
+        same = invoke(one, "call", method="topic.join", params={"topic": "staff", "password": PASSWORD})
         assert not same["created"]
-        join_private(one, "staff", "correct house")
+        join_private(one, "staff", OTHER_PASSWORD)
         assert [topic["access"] for topic in topics_of(one)] == ["private", "private"]
         one.wait_for(f"staff · {same['topic_id'][:4]}", ".topics")
         one.reload()
         one.wait_for("Private", "header.topic .padlock")
-        assert "correct" not in one.run("return JSON.stringify(localStorage) + location.href")
+        assert PASSWORD.split()[0] not in one.run("return JSON.stringify(localStorage) + location.href")
 
 
 def test_two_windows_meet_by_a_topics_name_and_talk(

@@ -8,6 +8,7 @@ import pytest
 from kukuri_client import Kukuri
 
 from app.kanoko import PAGE, SIDECAR, invoke, window
+from kits.room_secrets import PASSWORD
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -30,7 +31,7 @@ def test_large_files_travel_both_ways_and_a_wait_is_cancelled(
         window(display, tmp_path / "ada", network) as ada,
         Kukuri.open("ben", ephemeral=True, command=SIDECAR, env=os.environ | network) as ben,
     ):
-        room = ben.join("album", password="thorn")
+        room = ben.join("album", password=PASSWORD)
         ada.wait_for("this is you")
         ada.run(subprocess.check_output(bundle, input=client, cwd=PAGE, text=True))
         run("window.room = await (await Kukuri.open()).join(arguments[0])", room.invite())

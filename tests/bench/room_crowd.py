@@ -20,6 +20,7 @@ from typing import Any
 import anyio
 
 from e2e.hosts import until
+from kits.room_secrets import key_hex_of
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.peers.link import Frame
 from kukuri_sidecar.node.startup import NodeOptions
@@ -40,7 +41,7 @@ MEAN_RENEW_S = RENEW_S * 15 / 16  # A roll renews up to an eighth early.
 
 def join_params(room: int) -> Json:
     """Return what the clients pass for a private room."""
-    return {"key_hex": f"{room + 1:064x}", "max_message_bytes": 262_144, "history": {}}
+    return {"key_hex": key_hex_of(room), "max_message_bytes": 262_144, "history": {}}
 
 
 def _bypass_quic(node: Node, crowd: Mapping[EndpointId, Node]) -> None:

@@ -15,6 +15,8 @@ import pytest
 
 from install.projects import clone
 from kits.cases import slow
+from kits.room_secrets import PASSWORD
+from kukuri_sidecar.wire.secret_checks import PLACEHOLDER
 from peers import released
 from peers.sidecar import ROOT
 
@@ -40,6 +42,15 @@ TIDYING = {
     "tests/install/task_guides/theft.js.in": ('("ben.backup")', '("ben.backup", { unencrypted: true })'),
     "tests/install/task_guides/theft.py.in": ('("ben.backup")', '("ben.backup", unencrypted=True)'),
     "packages/node/test/hooks.test.mjs": (".leave()", ".leave({ discard: true })"),
+}
+# The upgrade step for secrets that anybody can guess: the reader puts in a password.
+SECRETS = {
+    PLACEHOLDER: (
+        *("README.md", "docs/guides/open-rooms.md", "packages/node/README.md", "packages/python/README.md"),
+        "host-example/yjs/README.md",
+        *(f"tests/install/task_guides/open-rooms.{language}.in" for language in ("js", "py")),
+    ),
+    "thorn": ("packages/node/test/page_files.test.mjs",),
 }
 BUILT = (".venv", ".cache", "dist", "packages/node_modules", "host-example/yjs/node_modules")
 INSTALLED = (
@@ -88,6 +99,9 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
             shutil.copy(release / name, tree / name)
     for name, (before, after) in TIDYING.items():
         (tree / name).write_text((tree / name).read_text("utf-8").replace(before, after), "utf-8")
+    for weak, names in SECRETS.items():
+        for path in (tree / name for name in names):
+            path.write_text(path.read_text("utf-8").replace(f'"{weak}"', f'"{PASSWORD}"'), "utf-8")
     for name in BUILT:
         (tree / name).symlink_to(ROOT / name)
     # .gitignore names only folders, and a clone with these links would build into our tree.

@@ -6,13 +6,14 @@ from compat.kit import both_ways, pair
 from e2e.groups import invite, put, reads, shows
 from e2e.hosts import are_neighbors, topic_info
 from e2e.kept_files import add, fetch
+from kits.room_secrets import PASSWORD
 from peers.sidecar import Json
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long, both_ways]
 
 TOPICS: list[tuple[str, Json]] = [
     ("public", {"topic": "garden", "mode": "signed"}),
-    ("private", {"topic": "staff", "password": "correct horse"}),
+    ("private", {"topic": "staff", "password": PASSWORD}),
     ("private", {"key_hex": bytes(range(32)).hex()}),
 ]
 

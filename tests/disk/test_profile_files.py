@@ -9,6 +9,7 @@ from disk.kit import Fault, check_files, comes_true, databases, is_flushed, kill
 from e2e.groups import create, entries, invite, put, say, texts
 from e2e.hosts import health_of, refused, until
 from e2e.kept_files import share
+from kits.room_secrets import KEY_HEX
 from peers.sidecar import RpcError, node
 
 fcntl = pytest.importorskip("fcntl")
@@ -97,7 +98,7 @@ async def test_a_mirror_erases_a_ticket_after_a_retraction_and_a_leave(tmp_path)
         return any(file["ticket"].encode() in path.read_bytes() for path in tmp_path.glob("room-files.*"))
 
     async with node() as ada, node(data_dir=str(tmp_path)) as mirror:
-        topic = await room(ada, key_hex="07" * 32, remember=False)
+        topic = await room(ada, key_hex=KEY_HEX, remember=False)
         await mirror.call("topic.join", invitation=await invite(ada, topic), mirror={})
         first, second = await share(ada, topic, b"one"), await share(ada, topic, b"two")
         await comes_true(lambda: holds(first) and holds(second), "tickets")

@@ -9,6 +9,7 @@ from disk.kit import ALWAYS, check_files, comes_true, databases, peak_mb, room
 from e2e.groups import bring, create, entries, invite, put, reads, roles, say, shows, texts
 from e2e.hosts import until
 from e2e.kept_files import PICTURE, kept, share
+from kits.room_secrets import KEY_HEX
 from peers.serve import serving
 from peers.sidecar import LOOPBACK, node
 
@@ -23,7 +24,7 @@ def check_threads(disk):
 @pytest.mark.long
 async def test_every_flush_takes_half_a_second(disk):
     async with disk.node() as ada, node() as ben:
-        group, album = await create(ada), await room(ben, key_hex="07" * 32, remember=False)
+        group, album = await create(ada), await room(ben, key_hex=KEY_HEX, remember=False)
         await bring(ada, group, ben)
         await ada.call("topic.join", invitation=await invite(ben, album, role="keeper"), mirror={})
         await ben.wait("topic.neighbor_up", topic_id=album)

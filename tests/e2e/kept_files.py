@@ -8,11 +8,12 @@ from random import Random
 
 from e2e.hosts import until
 from e2e.private_messages import whisper
+from kits.room_secrets import KEY_HEX
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket, encode_blob_ticket
 from kukuri_sidecar.wire.ids import BlobHash
 
 PICTURE = b"a picture that is known" + Random(0).randbytes(200_000)
-PRIVATE = {"key_hex": "5e" * 32, "history": {}, "state": {}}
+PRIVATE = {"key_hex": KEY_HEX, "history": {}, "state": {}}
 PUBLIC = {"topic": "album", "mode": "signed", "history": {}, "state": {}}
 
 

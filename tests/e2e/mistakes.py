@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from e2e import groups
 from e2e.hosts import are_neighbors, black_hole, meet, new_topic, until
+from kits.room_secrets import OTHER_PASSWORD, PASSWORD
 from kukuri_sidecar.wire.keys import SecretKey
 from peers.sidecar import RpcError, node
 
@@ -83,8 +84,8 @@ async def healthy_group(ada, ben):
 
 @mistake("alone")
 async def typo_in_the_password(ada, ben):
-    hers = await ada.call("topic.join", topic="groceries", password="tulip")
-    his = await ben.call("topic.join", topic="groceries", password="tulpi")
+    hers = await ada.call("topic.join", topic="groceries", password=PASSWORD)
+    his = await ben.call("topic.join", topic="groceries", password=OTHER_PASSWORD)
     assert hers["fingerprint"] != his["fingerprint"]
     told = await diagnosis(ben, his["topic_id"])
     assert "fingerprint" in told["findings"][0]["remedy"]
@@ -110,8 +111,8 @@ async def bootstrap_peer_has_not_joined(ada, ben):
 
 @mistake("password_left_out")
 async def password_left_out(ada, ben):
-    await join(ben, topic="diary", password="tulip")
-    return await first(ben, await join(ben, topic="diary"))
+    await join(ben, topic="diary", password=PASSWORD)
+    return await first(ben, await join(ben, topic="diary", access="public"))
 
 
 @mistake("state_off")

@@ -9,10 +9,10 @@ import pytest
 from e2e.hosts import health_of, meet, new_topic, nodes, refusal, refused
 from e2e.test_blobs import add, b64, states
 from kits.blob_kit import content, hash_of
+from kits.room_secrets import KEY_HEX
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio
-KEY = "5a" * 32
 
 
 @pytest.fixture(scope="module")
@@ -87,7 +87,7 @@ async def test_the_intact_one_of_two_files_is_served(pair, tmp_path, deleted, se
 @pytest.mark.virtual
 async def test_removing_a_topic_keeps_what_is_used_elsewhere(pair, tmp_path):
     author, reader = pair
-    public, private = new_topic(), (await author.call("topic.join", key_hex=KEY))["topic_id"]
+    public, private = new_topic(), (await author.call("topic.join", key_hex=KEY_HEX))["topic_id"]
     await author.join(public)
     uses = {"only": [public], "private too": [public, private], "anywhere": [public, None]}
     hashes = {}

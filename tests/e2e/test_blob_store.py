@@ -11,6 +11,7 @@ from blake3 import blake3
 from e2e.hosts import refused
 from e2e.test_blobs import b64, names
 from kits.blob_kit import content, false_provider, tree
+from kits.room_secrets import KEY_HEX
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio
@@ -19,7 +20,6 @@ posix_only = pytest.mark.skipif(sys.platform == "win32", reason="needs modes and
 HEX = "ab" * 32
 FOREIGN = ["photo.jpg", "a.new", "a.data", "a.tree", "a.part", "a.json", HEX, f"{HEX}.jpg", f"{HEX}.new"]
 FOREIGN += [f"{HEX}.data", f"{HEX}.tree", f"{'cd' * 32}.json", f"{'cd' * 32}.data"]
-KEY = "5a" * 32
 
 
 def mode(path):
@@ -79,12 +79,12 @@ async def test_the_store_is_closed_to_others_and_a_download_follows_the_umask(tm
 async def test_no_default_makes_a_private_file_public(tmp_path):
     secret = {"data_b64": b64(b"salaries")}
     async with node(data_dir=str(tmp_path)) as host:
-        topic = (await host.call("topic.join", key_hex=KEY))["topic_id"]
+        topic = (await host.call("topic.join", key_hex=KEY_HEX))["topic_id"]
         blob = {"hash": (await host.call("blob.add", **secret, topic_id=topic))["hash"]}
     async with node(data_dir=str(tmp_path)) as host, node() as outsider, node() as leaker:
         await refused(host, "unknown_topic", "blob.add", **secret, topic_id=topic)
         await refused(host, "invalid_params", "blob.add", **secret, topic_id="")
-        await host.call("topic.join", key_hex=KEY)
+        await host.call("topic.join", key_hex=KEY_HEX)
         await host.call("topic.leave", topic_id=topic)
         await host.join(topic)
         await refused(host, "access_mismatch", "blob.add", **secret, topic_id=topic)

@@ -10,6 +10,7 @@ import pytest
 
 from e2e.hosts import are_neighbors, close_stdin, meet, new_topic, nodes, refusal, refused, until
 from kits.blob_kit import bare_endpoint, content, false_provider, hash_of, random_file, response
+from kits.room_secrets import KEY_HEX, OTHER_KEY_HEX
 from kukuri_sidecar.node.blobs.constants import ALPN
 from kukuri_sidecar.node.blobs.store import PARTIAL_KEPT_S
 from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
@@ -170,18 +171,18 @@ async def test_a_file_outlives_its_authors_visit_and_a_restart(tmp_path):
 @pytest.mark.virtual
 async def test_a_private_file_needs_a_proof_of_its_topics_key(tmp_path):
     async with nodes(2) as (author, reader):
-        topic = (await author.call("topic.join", topic="staff", key_hex="5a" * 32))["topic_id"]
+        topic = (await author.call("topic.join", topic="staff", key_hex=KEY_HEX))["topic_id"]
         added = await add(author, tmp_path / "a", 100, topic_id=topic)
         wanted = {"hash": added["hash"], "peers": [author.address]}
         await refused(reader, "unknown_blob", "blob.get", **wanted)
-        await reader.call("topic.join", topic="staff", key_hex="5a" * 32)
+        await reader.call("topic.join", topic="staff", key_hex=KEY_HEX)
         await reader.call("blob.get", **wanted, topic_id=topic)
 
 
 @pytest.mark.long
 async def test_only_members_get_the_file_of_a_private_topic(tmp_path):
     async with nodes(5) as (author, member, late, keeper, outsider):
-        topic = (await author.call("topic.join", topic="staff", key_hex="5a" * 32))["topic_id"]
+        topic = (await author.call("topic.join", topic="staff", key_hex=KEY_HEX))["topic_id"]
         for host, role in ((member, "member"), (late, "member"), (keeper, "keeper")):
             await host.call("topic.join", **await author.call("topic.invite", topic_id=topic, role=role))
         await are_neighbors(topic, author, member)
@@ -192,7 +193,7 @@ async def test_only_members_get_the_file_of_a_private_topic(tmp_path):
 
         # An application that fetches whatever a public room names must not publish its private copy.
         await refused(member, "unknown_blob", "blob.get", hash=added["hash"], peers=[outsider.address])
-        other = (await outsider.call("topic.join", topic="staff", key_hex="6b" * 32))["topic_id"]
+        other = (await outsider.call("topic.join", topic="staff", key_hex=OTHER_KEY_HEX))["topic_id"]
         await outsider.join(topic)
         everybody = {"hash": added["hash"], "peers": [author.address, member.address]}
         for host, more in ((outsider, {}), (outsider, {"topic_id": other}), (outsider, {"topic_id": topic})):

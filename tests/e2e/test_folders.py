@@ -11,6 +11,7 @@ from blake3 import blake3
 from e2e.hosts import are_neighbors, close_stdin, ended, nodes, refused
 from kits.blob_kit import bare_endpoint, content, response
 from kits.folder_kit import blobs_of, collection_provider, read_folder, small_files, write_folder
+from kits.room_secrets import KEY_HEX
 from kukuri_sidecar.node.blobs.constants import ALPN
 from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -283,7 +284,7 @@ async def test_a_running_download_can_be_removed(tmp_path):
 async def test_only_members_get_a_private_folder_or_its_files(tmp_path):
     blobs = blobs_of(named(FILES))
     async with nodes(3) as (author, member, outsider), bare_endpoint() as (endpoint, _):
-        topic = (await author.call("topic.join", topic="staff", key_hex="5a" * 32))["topic_id"]
+        topic = (await author.call("topic.join", topic="staff", key_hex=KEY_HEX))["topic_id"]
         await member.call("topic.join", **await author.call("topic.invite", topic_id=topic))
         await are_neighbors(topic, author, member)
         added = await author.call("blob.add", path=str(write_folder(tmp_path / "d", FILES)), topic_id=topic)

@@ -10,12 +10,12 @@ from e2e.hosts import nodes, refused, until
 from e2e.test_private_topics import holds, invite, join
 from e2e.test_restart import killed
 from e2e.test_topic_history import kept
+from kits.room_secrets import KEY_HEX
 from peers.sidecar import ROOT, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
-KEY = "1a" * 32
-FOREVER = {"key_hex": KEY, "history": {"forever": True}}
+FOREVER = {"key_hex": KEY_HEX, "history": {"forever": True}}
 PUBLIC = {"topic": "garden", "mode": "signed", "history": {}}
 
 
@@ -149,15 +149,15 @@ async def test_limits_for_ever_and_their_refusals():
             {"max_bytes": (64 << 20) + 1},
             {"max_bytes": (1 << 40) + 1},
         ):
-            await refused(ada, "invalid_params", "topic.join", key_hex=KEY, history=history)
+            await refused(ada, "invalid_params", "topic.join", key_hex=KEY_HEX, history=history)
         await refused(ada, "invalid_params", "topic.join", **FOREVER, follow={"after": "nonsense"})
         assert (await ada.call("topic.list"))["topics"] == []
-        topic = await join(ada, key_hex=KEY, history={"forever": True, "max_bytes": 1 << 40})
+        topic = await join(ada, key_hex=KEY_HEX, history={"forever": True, "max_bytes": 1 << 40})
         for change, forever in (({}, True), ({"max_bytes": 2_500}, True), ({"hours": 2}, False)):
             assert (await ada.join(topic, history=change))["history"]["forever"] == forever
         await ada.join(topic, history={"forever": True, "max_bytes": 2_500})
         await write(ada, topic, numbered(0, 9))
-        await join(ben, key_hex=KEY, history={"max_messages": 5}, bootstrap=[ada.address])
+        await join(ben, key_hex=KEY_HEX, history={"max_messages": 5}, bootstrap=[ada.address])
         await ben.wait("topic.synced", complete=True, older=True)
         await write(ada, topic, numbered(9, 20))
         assert await kept(ada, topic) == [*numbered(0, 10), b"19"]

@@ -12,6 +12,7 @@ from e2e import groups
 from e2e.faults import running
 from e2e.hosts import are_neighbors, black_hole, meet, new_topic, nodes, until
 from e2e.mistakes import MISTAKES, ROOM, diagnosis, differ, first, join, warnings
+from kits.room_secrets import OTHER_PASSWORD, PASSWORD
 from lab.net import lab, needs_lab
 from peers.serve import serving
 from peers.sidecar import LOOPBACK, ROOT, command, node
@@ -146,16 +147,16 @@ async def test_doctor_visits_with_secrets_beside_a_running_app(pair, tmp_path):
     async with serving("dht") as dht:
         config = LOOPBACK | {"dht": {"bootstrap_nodes": dht.line["addresses"]}}
         async with node(data_dir=str(profile), config=config) as app:
-            room = await app.call("topic.join", topic="groceries", password="tulip", **ROOM)
+            room = await app.call("topic.join", topic="groceries", password=PASSWORD, **ROOM)
             invitation = await groups.invite(app, group := await groups.create(app))
             with black_hole() as dead:
                 config["dns"] = {"origins": ["iroh.test."], "servers": [dead], "timeout_ms": 500}
                 (profile / "config.json").write_text(json.dumps(config))
                 async with anyio.create_task_group() as tasks:
                     tasks.start_soon(
-                        doctor, "right", "tulip", "--json", "--topic=groceries", "--password-file"
+                        doctor, "right", PASSWORD, "--json", "--topic=groceries", "--password-file"
                     )
-                    tasks.start_soon(doctor, "typo", "tulpi", "--topic=groceries", "--password-file")
+                    tasks.start_soon(doctor, "typo", OTHER_PASSWORD, "--topic=groceries", "--password-file")
                     tasks.start_soon(doctor, "group", invitation, "--json", "--invitation-file")
             print(said["typo"])
             (right,), (invited,) = (json.loads(said[name])["topics"] for name in ("right", "group"))

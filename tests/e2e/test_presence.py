@@ -6,6 +6,7 @@ import anyio
 import pytest
 
 from e2e.hosts import close_stdin, meet, new_topic, nodes, refused, until
+from kits.room_secrets import KEY_HEX
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio
@@ -53,14 +54,14 @@ async def test_all_see_all_come_change_leave_and_crash():
 @pytest.mark.long
 async def test_a_private_topics_members_meet_through_a_keeper_and_after_a_restart(tmp_path):
     async with node() as ada, node() as keeper:
-        joined = await ada.call("topic.join", key_hex="5a" * 32, **named("Ada"))
+        joined = await ada.call("topic.join", key_hex=KEY_HEX, **named("Ada"))
         topic = joined["topic_id"]
         invitation = await ada.call("topic.invite", topic_id=topic, role="keeper")
         await refused(keeper, "mode_mismatch", "topic.join", **invitation, presence={})
         await keeper.call("topic.join", **invitation)
         async with node(data_dir=str(tmp_path)) as ben:
             await ben.call(
-                "topic.join", key_hex="5a" * 32, bootstrap=[keeper.address], remember=True, **named("Ben")
+                "topic.join", key_hex=KEY_HEX, bootstrap=[keeper.address], remember=True, **named("Ben")
             )
             await lists(ada, topic, ["Ben"])
         await lists(ada, topic, [])

@@ -8,6 +8,7 @@ import pytest
 from e2e.groups import bring, create, enter, invite, lists, pause, reads, say, synced
 from e2e.hosts import refused, until
 from e2e.private_messages import has_private, person, stores, whisper
+from kits.room_secrets import KEY_HEX
 from kukuri_sidecar.node.groups.handover import MESSAGE_SECRETS
 from peers.sidecar import named, node
 from sim.devices import b64
@@ -165,7 +166,7 @@ async def test_what_he_wrote_before_a_restore_as_a_new_device_is_his_own(tmp_pat
         to_ada = await person(ada, topic)
         async with node(data_dir=named(tmp_path / "old")) as old:
             to_old = (await bring(ada, topic, old))["person"]
-            room = {"key_hex": "ab" * 32, "history": {}, "remember": True}
+            room = {"key_hex": KEY_HEX, "history": {}, "remember": True}
             shared = (await old.call("topic.join", **room))["topic_id"]
             await say(old, shared, b"in a private room")
             await say(old, topic, b"to all")

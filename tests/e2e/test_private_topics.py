@@ -8,6 +8,7 @@ import unicodedata
 import pytest
 
 from e2e.hosts import holds, join, new_topic, nodes, refused
+from kits.room_secrets import OTHER_PASSWORD
 from peers.sidecar import node, sidecar
 
 pytestmark = pytest.mark.anyio
@@ -52,7 +53,7 @@ async def test_a_member_of_another_topic_does_not_get_in_by_the_name(lock):
         bootstrap = [a.address] if "password" in lock else []
         guesses = {await join(c, **options, bootstrap=bootstrap)}
         guesses.add(await join(c, topic_id=staff, mode="signed", history={}, bootstrap=bootstrap))
-        guesses.add(await join(c, **options, password="wrong", bootstrap=[a.address]))
+        guesses.add(await join(c, **options, password=OTHER_PASSWORD, bootstrap=[a.address]))
         for topic in guesses:
             await c.wait("topic.state", topic_id=topic, state="isolated")
         await c.publish(lobby, b"all Joins were sent before this")
@@ -82,7 +83,7 @@ async def test_the_name_and_the_password_determine_the_topic():
             == joined["topic_id"]
         )
         others = [
-            {"topic": "staff"},
+            {"topic": "staff", "access": "public"},
             {"topic": "staff", "password": PASSWORD.upper()},
             {"topic": "x", "password": PASSWORD},
         ]

@@ -10,6 +10,7 @@ import pytest
 from e2e.hosts import close_stdin, nodes, refused
 from kits.blob_kit import content
 from kits.folder_kit import blobs_of, collection_provider, read_folder, write_folder
+from kits.room_secrets import KEY_HEX
 from peers.sidecar import command, named, node, sidecar
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
@@ -85,7 +86,7 @@ async def test_an_equal_file_is_not_trusted_once_it_changes_or_if_it_is_private(
     async with node() as reader:
         async with collection_provider(blobs, edit) as (get, _):
             assert (await refused(reader, "file_error", "blob.get", **get, **into))["name"] == "d/a"
-        topic = (await reader.call("topic.join", key_hex="5a" * 32))["topic_id"]
+        topic = (await reader.call("topic.join", key_hex=KEY_HEX))["topic_id"]
         async with collection_provider(blobs) as (get, _):
             await reader.call("blob.get", **get, **into)
             for private, fetched in ((target / "a", 1), (target, 2)):

@@ -9,6 +9,7 @@ import pytest
 
 from e2e.hosts import nodes, refused, topic_info
 from e2e.test_private_topics import holds, invite, join
+from kits.room_secrets import PASSWORD
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from peers.sidecar import node, sidecar
 
@@ -58,7 +59,7 @@ async def test_a_private_topic_never_comes_back_public(tmp_path, history):
             for way in ({"topic_id": topic}, {"invitation": public}, {"topic_id": topic, "access": "public"}):
                 assert await refused(ada, "access_mismatch", "topic.join", **way) == {"access": "private"}
             assert await listed(ada) == []
-            assert "private one has the same name" in (await ada.call("topic.join", topic="Staff"))["note"]
+            await refused(ada, "access_mismatch", "topic.join", topic="Staff")
             assert holds(tmp_path, KEY) == []
             left = await ada.call("topic.leave", topic_id=topic)
             assert left == {"state": "left", "reasons": []}
@@ -129,11 +130,11 @@ async def test_notes_warn_of_a_public_namesake_and_of_a_key_that_is_not_random(t
     async with killed(tmp_path) as ada:
         assert (await ada.call("topic.join", topic="staff", key_hex=KEY.hex(), remember=True))["note"] is None
     async with killed(tmp_path) as ada:
-        twin = await ada.call("topic.join", topic="staff")
+        twin = await ada.call("topic.join", topic="staff", access="public")
         assert (twin["access"], "password" in twin["note"]) == ("public", True)
         assert (await ada.call("topic.join", topic="guests"))["note"] is None
         for weak in ("00" * 32, "abcd" * 16, "00" * 31 + "01"):
-            assert "not random" in (await ada.call("topic.join", key_hex=weak))["note"]
+            assert "not random" in (await ada.call("topic.join", key_hex=weak, check_secret=False))["note"]
 
 
 @pytest.mark.parametrize(
@@ -262,7 +263,7 @@ async def test_keepers_are_marked_and_invitations_name_only_who_has_proved_the_k
 async def test_the_log_shows_too_little_of_an_id_to_test_a_password():
     async with sidecar("--log-level", "debug") as ada:
         await ada.initialize()
-        topic = await join(ada, topic="staff", password="roses")
+        topic = await join(ada, topic="staff", password=PASSWORD)
         await ada.wait("topic.state", topic_id=topic)
     lines = [line for line in ada.log if "neighbours" in line]
     assert lines

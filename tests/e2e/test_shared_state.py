@@ -7,12 +7,13 @@ import pytest
 from e2e.hosts import health_of, refused, topic_info, until
 from e2e.test_private_topics import holds, invite, join
 from e2e.test_restart import killed
+from kits.room_secrets import KEY_HEX
 from peers.sidecar import ROOT, node
 from sim.devices import b64
 
 pytestmark = pytest.mark.anyio
 
-PRIVATE = {"key_hex": "7c" * 32, "state": {}}
+PRIVATE = {"key_hex": KEY_HEX, "state": {}}
 PUBLIC = {"topic": "shopping", "mode": "signed", "state": {}}
 
 

@@ -11,6 +11,7 @@ import pytest
 from e2e.groups import bring, create, enter, invite, lists, pause
 from e2e.hosts import until
 from kits import quic_users
+from kits.room_secrets import KEY_HEX
 from kits.stream_kit import local
 from kukuri_sidecar.net.local_socket import LocalSocket
 from kukuri_sidecar.node.streams.hub import Hub
@@ -24,8 +25,7 @@ from kukuri_sidecar.wire.streams import HEAD_BYTES, ROOM_ALPN, TAG_BYTES, Code
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio
-KEY = "ab" * 32
-KEYS = TopicKeys(bytes.fromhex(KEY))
+KEYS = TopicKeys(bytes.fromhex(KEY_HEX))
 
 
 def id_of(host):
@@ -98,7 +98,7 @@ async def test_the_access_key_lets_in_no_keeper_and_no_device_that_is_removed_in
 )
 async def test_a_listener_gets_no_byte_of_the_app_before_it_has_proved_its_membership(answers):
     async with node() as ada, scripted() as peer, local() as app:
-        topic = (await ada.call("topic.join", key_hex=KEY))["topic_id"]
+        topic = (await ada.call("topic.join", key_hex=KEY_HEX))["topic_id"]
         address = f"{peer.id.hex()}@{peer.bound[0]}"
         door = await ada.call("stream.forward", peer=address, topic_id=topic, alpn="web")
         proof, head = wire.proof(KEYS, peer.id, id_of(ada)), wire.head(KEYS, id_of(ada), peer.id, "web")
@@ -124,7 +124,7 @@ async def test_a_listener_gets_no_byte_of_the_app_before_it_has_proved_its_membe
 async def test_a_strangers_silent_streams_take_no_places():
     async with node() as ada, node() as ben, scripted() as peer, local() as web:
         for host in (ada, ben):
-            topic = (await host.call("topic.join", key_hex=KEY))["topic_id"]
+            topic = (await host.call("topic.join", key_hex=KEY_HEX))["topic_id"]
         await ada.call("stream.listen", topic_id=topic, alpn="web", **web.place)
         for _ in range(MAX_STREAMS // 15 + 1):
             connection, heard = await dial(peer, ada)
@@ -139,7 +139,7 @@ async def test_a_strangers_silent_streams_take_no_places():
 
 async def test_a_wrong_preamble_is_refused_at_its_first_byte():
     async with node() as ada, scripted() as peer, local() as web:
-        topic = (await ada.call("topic.join", key_hex=KEY))["topic_id"]
+        topic = (await ada.call("topic.join", key_hex=KEY_HEX))["topic_id"]
         await ada.call("stream.listen", topic_id=topic, alpn="web", preamble="hello", **web.place)
         connection, heard = await dial(peer, ada)
         connection.send(stream := connection.open_bi(), wire.head(KEYS, peer.id, id_of(ada), "web") + b"x")

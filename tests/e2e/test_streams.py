@@ -12,6 +12,7 @@ import pytest
 
 from e2e.groups import bring, create, invite, lists, pause
 from e2e.hosts import black_hole, meet, new_topic, refused, until
+from kits.room_secrets import KEY_HEX
 from kits.stream_kit import both_ways, local
 from kukuri_sidecar.node.streams import limits
 from peers.sidecar import node
@@ -64,7 +65,7 @@ async def test_only_members_get_in_and_a_removal_cuts_their_streams():
         await ada.call("stream.listen", alpn="unused", peers=[], port=1)
         await fails(keeper, web, await forward(keeper, ada), "not_listening")
         await fails(ben, web, await forward(ben, ada, topic_id=topic, alpn="別"), "not_listening")
-        own = (await eve.call("topic.join", key_hex="ab" * 32))["topic_id"]
+        own = (await eve.call("topic.join", key_hex=KEY_HEX))["topic_id"]
         await fails(eve, web, await forward(eve, ada, topic_id=own), "not_admitted")
         assert web.is_untouched()
 
@@ -113,7 +114,7 @@ async def test_a_device_that_is_removed_unawares_or_only_invited_has_the_key_and
 async def test_a_cut_is_a_reset(cause):
     async with node() as ada, node() as ben, local() as web:
         for host in (ada, ben):
-            topic = (await host.call("topic.join", key_hex="ab" * 32))["topic_id"]
+            topic = (await host.call("topic.join", key_hex=KEY_HEX))["topic_id"]
         listener = await ada.call("stream.listen", topic_id=topic, **WEB, **web.place)
         client, server = await web.pair(await forward(ben, ada, topic_id=topic))
         await client.send(b"x")

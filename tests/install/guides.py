@@ -3,6 +3,8 @@
 import re
 from pathlib import Path
 
+from kits.room_secrets import PASSWORD
+from kukuri_sidecar.wire.secret_checks import PLACEHOLDER
 from peers.sidecar import ROOT
 
 TAURI = ROOT / "host-example" / "tauri-plugin-kukuri" / "README.md"
@@ -10,13 +12,18 @@ README = ROOT / "README.md"
 NODE, PYTHON = ROOT / "packages/node/README.md", ROOT / "packages/python/README.md"
 
 
+def _followed(guide: Path) -> str:
+    """Return the page with a password in place of its placeholder, as a reader would put one in."""
+    return guide.read_text("utf-8").replace(PLACEHOLDER, PASSWORD)
+
+
 def blocks(guide: Path, language: str) -> list[str]:
-    return re.findall(rf"```{language}\n(.*?)```", guide.read_text("utf-8"), re.DOTALL)
+    return re.findall(rf"```{language}\n(.*?)```", _followed(guide), re.DOTALL)
 
 
 def files(guide: Path) -> dict[str, str]:
     """Return the code blocks that follow a file name and a colon, by that name."""
-    return dict(re.findall(r"`([\w-]+\.\w+)`:\n\n```\w+\n(.*?)```", guide.read_text("utf-8"), re.DOTALL))
+    return dict(re.findall(r"`([\w-]+\.\w+)`:\n\n```\w+\n(.*?)```", _followed(guide), re.DOTALL))
 
 
 def apps(guide: Path) -> dict[str, str]:

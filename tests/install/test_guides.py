@@ -16,6 +16,7 @@ import pytest
 from install.guides import NODE, PYTHON, README, TAURI, apps, blocks, commands, files, shopping_list, ways
 from install.projects import NODE_TYPES, RUNTIMES, TOOLS, YARNS, EmptyProject, clone
 from install.terminal_app import Reader, interrupt
+from kits.room_secrets import PASSWORD
 from kukuri_sidecar import __version__
 from peers.launcher import BINARY
 from peers.sidecar import ROOT
@@ -46,7 +47,7 @@ await node.call("ping").catch((error: unknown) => {
 # It sends once both chats are there, because late messages may come in another order.
 ODD = """import { Kukuri } from "kukuri-sidecar";
 const node = await Kukuri.open({ app: "odd", ephemeral: true });
-const room = await node.join("roses", { password: "secret", history: true });
+const room = await node.join("roses", { password: process.argv[2], history: true });
 await new Promise((resolve) => room.on("members", (members) => members.length === 3 && resolve()));
 const odd = ["こんにちは 👋", null, 7, ["file"], new Uint8Array([255]), {}, { file: 1 }];
 for (const data of [...odd, { file: { size: 1 } }, { name: "Cy", text: "last" }]) await room.send(data);
@@ -171,9 +172,9 @@ def test_the_chats_outlive_every_kind_of_payload(installed: Installed) -> None:
     first.write({"odd.mjs": ODD})
     with (
         first.dht() as env,
-        first.start("node odd.mjs", **env),
-        first.start("node chat.mjs Ada secret", **env) as ada,
-        second.start("python chat.py Ben secret", PYTHONUNBUFFERED="1", **env) as ben,
+        first.start(f"node odd.mjs {quote(PASSWORD)}", **env),
+        first.start(f"node chat.mjs Ada {quote(PASSWORD)}", **env) as ada,
+        second.start(f"python chat.py Ben {quote(PASSWORD)}", PYTHONUNBUFFERED="1", **env) as ben,
     ):
         ada.shows("heard: [ undefined, 'こんにちは 👋' ]", "heard: [ 'Cy', 'last' ]")
         ben.shows("heard: [None, 'こんにちは 👋']", "heard: ['Cy', 'last']")

@@ -45,6 +45,7 @@ FORKED = {
     "restart",
     "rooms",
     "safe_defaults",
+    "secrets",
     "state",
     "streams",
     "tables",
@@ -57,6 +58,7 @@ FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("changes", "early", "first_catch_up", "moderation", "packaged", "previews", "realms", "tables_edits"),
     "safe_defaults",
+    "secrets",
 }
 SUFFIX = ".test.mjs"
 

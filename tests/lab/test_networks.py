@@ -8,6 +8,7 @@ import anyio
 import pytest
 
 from e2e.groups import bring, create
+from kits.room_secrets import PASSWORD
 from lab.machines import needs_proxies
 from lab.networks import KINDS, networks
 
@@ -21,7 +22,7 @@ def anyio_backend():
 
 
 async def join(one, name):
-    return (await one.call("topic.join", topic=name, password="correct horse"))["topic_id"]
+    return (await one.call("topic.join", topic=name, password=PASSWORD))["topic_id"]
 
 
 async def talk(members, topic):

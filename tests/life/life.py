@@ -297,9 +297,8 @@ class Life:
         self, host: Host, room: str, by: str, invitation: str | None, options: Json, positions: Json
     ) -> Json:
         if by == "name":
-            joined = host.ask(
-                "join", which=room.split()[0], options=options | SECRETS.get(room, {}), positions=positions
-            )
+            way = {"access": "public"} if room == "staff without password" else SECRETS.get(room, {})
+            joined = host.ask("join", which=room.split()[0], options=options | way, positions=positions)
         elif by in ("id", "invitation as topic"):
             # Only `call` has these spellings. The topic's own invitation then makes it a room.
             which = {"topic_id": self.model.ids[room], **ROOM_PARAMS} if by == "id" else {"topic": invitation}

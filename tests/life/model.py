@@ -3,10 +3,11 @@
 from dataclasses import dataclass, field
 from math import inf
 
+from kits.room_secrets import PASSWORD
 from peers.sidecar import Json
 
 ROOMS = {"staff": "private", "vault": "private", "lobby": "public", "staff without password": "public"}
-SECRETS = {"staff": {"password": "correct horse"}, "vault": {"key": bytes(range(1, 33)).hex()}}
+SECRETS = {"staff": {"password": PASSWORD}, "vault": {"key": bytes(range(1, 33)).hex()}}
 RANK = {"public": 0, "keeper": 1, "private": 2}
 
 DEFAULT_LIMITS = {"hours": 24, "max_messages": 1_000}

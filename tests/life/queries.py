@@ -15,6 +15,7 @@ from random import Random
 import anyio
 
 from e2e.groups import enter, invite, pause, say
+from kits.room_secrets import KEY_HEX
 from life import query_oracle as oracle
 from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, node
 from sim.devices import b64
@@ -74,7 +75,7 @@ class QueryLife:
             options = {} if device.name == "d1" else {"index": oracle.index(rng)}
             self.steps.append(f"{device.name} joins with {options}")
             if not self._room.startswith("group"):
-                options |= {"key_hex": "07" * 32} if self._room == "private" else {"topic": "life"}
+                options |= {"key_hex": KEY_HEX} if self._room == "private" else {"topic": "life"}
                 joined = await device.host.call(
                     "topic.join", mode="signed", history={}, remember=True, **options
                 )

@@ -5,6 +5,7 @@ import pytest
 from kukuri_client import Kukuri, TestNetwork, aio
 
 from e2e.hosts import until
+from kits.room_secrets import PASSWORD
 from packages.test_python_rooms import ENV
 from peers.sidecar import command
 
@@ -20,7 +21,7 @@ def test_both_clients_name_a_forgotten_setting(caplog):
 
     async def ben(hers):
         async with aio.Kukuri.open("diagnose-test", **options) as node:
-            his = await node.join("list", password="tulip")
+            his = await node.join("list", password=PASSWORD)
             assert (his.fingerprint, len(his.fingerprint)) == (hers.fingerprint, 9)
             await until(are_both_warned, "warnings")
             assert (await his.diagnose(timeout_s=0)).findings[0].code == "state_off"
@@ -30,5 +31,5 @@ def test_both_clients_name_a_forgotten_setting(caplog):
     with TestNetwork(command(), env=ENV) as network:
         options = {"network": network, "command": command(), "env": ENV}
         with Kukuri.open("diagnose-test", **options) as ada:
-            anyio.run(ben, ada.join("list", password="tulip", state=True))
+            anyio.run(ben, ada.join("list", password=PASSWORD, state=True))
     assert warned() == ["room 'list': Another member", "room 'list': This device"]

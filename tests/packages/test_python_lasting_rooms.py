@@ -81,7 +81,7 @@ def test_remembered_keeps_the_name_and_limits_and_a_note_is_logged_once(open_nod
     with pytest.raises(TypeError, match="'pasword'"):
         node.remembered(history=True, pasword="x")
     (room,) = node.remembered(history=True)
-    weak = node.join("weak", key="0" * 64)
+    weak = node.join("weak", key="0" * 64, check_secret=False)
     restart(node, weak)
     assert (room.me, settings(node, room)["history"]["max_messages"]) == ({"name": "Ada"}, 5000)
     assert (warnings(caplog), room.note) == ([weak.note], None)
@@ -132,7 +132,7 @@ def test_the_async_client_keeps_a_room_too(options, caplog):
     async def main():
         async with aio.Kukuri.open("rooms-test", **options) as node:
             room, is_back = (
-                await node.join("weak", key="0" * 64, me={"name": "Ada"}, history=True),
+                await node.join("weak", key="0" * 64, check_secret=False, me={"name": "Ada"}, history=True),
                 anyio.Event(),
             )
             assert await node.join(await room.invite("keeper")) is room

@@ -6,6 +6,7 @@ import pytest
 from kukuri_client import RpcError
 
 from kits.python_nodes import CLIENTS, opened
+from kits.room_secrets import KEY_HEX
 from peers.sidecar import DEADLINE_S, LOOPBACK
 
 pytestmark = pytest.mark.e2e
@@ -67,7 +68,7 @@ def test_after_a_refusal_the_room_goes_on_also_through_a_restart(client, tmp_pat
 @pytest.mark.parametrize("client", CLIENTS)
 def test_an_unsent_message_is_kept_until_it_is_discarded(client, tmp_path):
     with opened(client, ephemeral=False, data_dir=tmp_path, config=DIRECT) as host:
-        room = host.do(host.node.join, "alone", key="ab" * 32, history="forever")
+        room = host.do(host.node.join, "alone", key=KEY_HEX, history="forever")
         assert host.do(room.preview_leave) is None
         host.do(room.send, "only here")
         assert host.do(room.preview_leave).reasons == refusal(host, room.leave) == ["unsent"]

@@ -7,6 +7,7 @@ from contextlib import ExitStack
 import pytest
 from kukuri_client import Kukuri, RpcError, TestNetwork
 
+from kits.room_secrets import KEY_HEX, PASSWORD
 from packages.test_python_rooms import ENV, listen
 from peers.sidecar import DEADLINE_S, command
 
@@ -52,7 +53,7 @@ def test_share_copies_unless_told_not_to_and_tells_when_an_original_is_lost(ours
 
 def test_fetch_waits_for_the_file_and_leave_removes_it(open_node, ours, tmp_path):
     node = open_node()
-    ada = ours.join("waiting", password="thorn")
+    ada = ours.join("waiting", password=PASSWORD)
     ben = node.join(ada.invite())
     file = ada.share(b"rose", name="rose.JPG")
     ours.call("blob.remove", hash=file["hash"])
@@ -79,7 +80,7 @@ def test_fetch_waits_for_the_file_and_leave_removes_it(open_node, ours, tmp_path
 
 @pytest.mark.long
 def test_a_keeper_takes_a_file_of_the_state_and_a_mirror_fetches_it(open_node):
-    room = open_node().join("kept", key="0123456789abcdef" * 4, state=True)
+    room = open_node().join("kept", key=KEY_HEX, state=True)
     keeper = open_node().call("topic.join", invitation=room.invite("keeper"), mirror={})
     assert keeper["access"] == "keeper"
     file = room.add(b"an avatar", name="me.png")

@@ -15,6 +15,7 @@ from kukuri_client.rooms.values import decode, encode
 
 from kits.folder_kit import read_folder, write_folder
 from kits.python_nodes import listen
+from kits.room_secrets import PASSWORD
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = pytest.mark.e2e
@@ -38,7 +39,7 @@ def open_node(options):
 @pytest.fixture
 def pair(open_node, request):
     one, two = open_node(), open_node()
-    ada = one.join(request.node.name, password="thorn", history=True, me={"name": "Ada"})
+    ada = one.join(request.node.name, password=PASSWORD, history=True, me={"name": "Ada"})
     ben = two.join(ada.invite(), me={"name": "Ben"})
     present(ada, "Ada", "Ben")
     present(ben, "Ada", "Ben")
@@ -127,7 +128,7 @@ def test_files_are_shared_and_fetched(pair, tmp_path):
 @pytest.mark.long
 def test_a_profile_remembers_a_private_room_with_its_past(open_node, tmp_path):
     with open_node(data_dir=tmp_path) as node:
-        room = node.join("diary", password="thorn", history=True, remember=True)
+        room = node.join("diary", password=PASSWORD, history=True, remember=True)
         assert room.send("cursor", keep=False) == Sent(None, "alone")
         for number in range(150):
             room.send(number)
@@ -142,7 +143,7 @@ def test_mistakes_are_named_and_none_of_them_joins_a_public_room(open_node):
         node.join("a", pasword="x")
     with pytest.raises(ValueError, match="password is empty"):
         node.join("a", password=None)
-    room = node.join("a", password="x")
+    room = node.join("a", password=PASSWORD)
     with pytest.raises(RpcError, match="invitation"):
         node.join(room.invite()[:40])
     assert node.join(f'"{room.invite()}"\n') is room

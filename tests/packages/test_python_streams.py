@@ -12,11 +12,11 @@ import anyio
 import pytest
 from kukuri_client import Caller, Kukuri, TestNetwork, aio
 
+from kits.room_secrets import KEY_HEX
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = pytest.mark.e2e
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
-KEY = "ab" * 32
 
 
 @pytest.fixture(scope="module")
@@ -53,7 +53,7 @@ def test_streams_come_back_or_report_their_port_and_end_with_the_room(options, t
         )
         server = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         server.settimeout(DEADLINE_S)
-        ada, other = one.create("family"), one.join("other", key=KEY)
+        ada, other = one.create("family"), one.join("other", key=KEY_HEX)
         ben = two.join(ada.invite())
         ben.admitted()
         first, web = other.expose("web", 1), ada.expose("web", str(server.getsockname()[1]))
@@ -99,7 +99,7 @@ def test_streams_come_back_or_report_their_port_and_end_with_the_room(options, t
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_a_cancelled_task_leaves_nothing_exposed(options):
     async with aio.Kukuri.open("streams-test", **options) as node:
-        room = await node.join("roses", key=KEY)
+        room = await node.join("roses", key=KEY_HEX)
         with anyio.CancelScope() as scope:
             async with await room.expose("held", 1) as held:
                 scope.cancel()

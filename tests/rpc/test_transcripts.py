@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from kits.room_secrets import PASSWORD
 from rpc.process import Host
 from rpc.transcripts import EXAMPLES, Transcript, parse
 
@@ -23,6 +24,7 @@ def test_the_examples_are_found() -> None:
 def test_replay(start: str, path: Path, tmp_path: Path) -> None:
     transcript = Transcript(path)
     transcript.names["<Folder>"] = tmp_path.as_posix()
+    transcript.names["<Password>"] = PASSWORD
     hosts: dict[str, Host] = {}
     with ExitStack() as stack:
         for whose, kind, text in transcript.steps():

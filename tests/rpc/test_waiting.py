@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from kits.room_secrets import PASSWORD
 from kukuri_sidecar.errors import NotInitialized
 from kukuri_sidecar.rpc.dispatch import MAX_EXECUTING
 from peers.sidecar import LOOPBACK
@@ -114,7 +115,7 @@ def test_batches_on_a_real_node() -> None:
         host.send([wrong, join("x")])
         assert kinds(answers := host.read()) == ["invalid_config", "not_initialized"]
         assert "initialize has failed" in answers[1]["error"]["message"]
-        private = request(1, "topic.join", {"topic": "x", "password": "slow to derive"})
+        private = request(1, "topic.join", {"topic": "x", "password": PASSWORD})
         host.send([START, private])
         topic = {"topic_id": host.read()[1]["result"]["topic_id"]}
         host.result("topic.leave", **topic)

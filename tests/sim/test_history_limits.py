@@ -5,6 +5,7 @@ from asyncio import sleep
 import pytest
 
 from kits.dates_kit import heard, listed, started
+from kits.room_secrets import PASSWORD
 from sim.town.host import node
 from sim.town.keeper import keeper
 from sim.town.system import released_program
@@ -12,7 +13,7 @@ from sim.town.town import in_town
 
 FOREVER = {"hours": None, "max_messages": None, "max_bytes": 1 << 30, "forever": True}
 DAY = {"hours": 24, "max_messages": 1_000, "max_bytes": 4 << 20, "forever": False}
-PUBLIC, PASSWORD = {"topic": "garden"}, {"topic": "garden", "password": "thorn"}
+PUBLIC, LOCKED = {"topic": "garden"}, {"topic": "garden", "password": PASSWORD}
 KEY = {"key_hex": bytes(range(32)).hex()}
 TEXTS = ["one", "two", "three"]
 
@@ -37,7 +38,7 @@ def codes(joined):
     return [note["code"] for note in joined["notes"]]
 
 
-@pytest.mark.parametrize("way", [PASSWORD, KEY], ids=["password", "key"])
+@pytest.mark.parametrize("way", [LOCKED, KEY], ids=["password", "key"])
 @in_town
 async def test_what_is_written_alone_on_friday_reaches_a_newcomer_on_monday(town, way):
     ada = await started(town)
@@ -102,7 +103,7 @@ async def test_a_released_member_keeps_its_day_beside_newcomers_who_keep_all(tow
     assert len(heard(ben, "topic.mismatch")) <= 1
 
     await old.call("topic.leave", topic_id=room)
-    named = (await join(ben, **PASSWORD, history={"hours": 24}))["topic_id"]
+    named = (await join(ben, **LOCKED, history={"hours": 24}))["topic_id"]
     assert (await join(old, **await ben.invite(named)))["history"]["hours"] == 24
 
 

@@ -4,6 +4,7 @@ from asyncio import sleep
 
 import pytest
 
+from kits.room_secrets import PASSWORD
 from kukuri_sidecar.errors import UnknownTopic
 from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.replication import holders
@@ -67,9 +68,7 @@ async def test_a_group_that_is_not_joined_warns_that_the_persons_key_goes(town):
 async def test_a_topic_of_an_earlier_run_warns_if_it_may_hold_writes(town, case):
     if case == "nothing stored":
         ada = await start(town)
-        ada.topic_id = (await ada.laptop.call("topic.join", topic="square", password="a long secret"))[
-            "topic_id"
-        ]
+        ada.topic_id = (await ada.laptop.call("topic.join", topic="square", password=PASSWORD))["topic_id"]
     else:
         ada = await founder(town, is_group=case != "history")
         await send(ada, {})

@@ -74,7 +74,7 @@ def test_a_typed_password_and_a_saved_one_meet(tmp_path):
             ann.until(f"in {encoding}")
         assert "grün" not in ann.seen
     file.write_text(f"{PASSWORD} ", "utf-8")
-    other = run("chat", "staff", "--password-file", str(file))
+    other = run("chat", "staff", "--password-file", str(file), "--no-check-secret")
     assert "ends with a space" in other.stderr
     assert "private" in other.stdout
     assert header not in other.stdout

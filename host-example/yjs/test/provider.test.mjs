@@ -19,7 +19,7 @@ test("five members end with equal documents", { timeout: 300_000 }, async (t) =>
 
   async function connect(member) {
     member.node = await Kukuri.open({ app: "yjs-test", network, command, env });
-    const room = await member.node.join("notes", { password: "thorn", history: { max_messages: KEPT } });
+    const room = await member.node.join("notes", { password: "thorn lantern oboe gravel", history: { max_messages: KEPT } });
     member.provider = new RoomProvider(room, member.doc, { awareness: member.provider?.awareness, onError: (error) => errors.push(error) });
     online.push(member);
   }

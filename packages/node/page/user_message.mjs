@@ -6,6 +6,7 @@ const SLOW = "That took too long. Please try again.";
 const ALONE = "Nobody else can be reached just now.";
 /** @type {Record<string, string>} */
 const BY_KIND = {
+  access_mismatch: "This room needs its password or an invitation.",
   blob_corrupt: "The file arrived damaged.",
   blob_too_large: "This file is too large.",
   closed: "This is no longer open.",
@@ -62,6 +63,7 @@ const BY_PATH = {
   greeting: "This greeting is too long.",
   invitation: "This is not an invitation that the app can use. Copy all of it, or ask for a new one.",
   name: "This name cannot be used. Choose a short one.",
+  password: "This password cannot be used. Choose several random words, with only ordinary spaces between them.",
   recovery: "This is not your secret. Check that it is complete and has no typing mistake.",
   secret: "This link or secret cannot be used. Check that it is complete and has no typing mistake.",
 };

@@ -9,6 +9,7 @@ import { inspect } from "node:util";
 import { Kukuri, TestNetwork } from "../client.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
+import { PASSWORD } from "../testing/room_secrets.mjs";
 
 test("Node and a page of Tauri name a forgotten setting", { timeout: 120_000 }, async (t) => {
   const network = await TestNetwork.start({ command, env });
@@ -20,15 +21,15 @@ test("Node and a page of Tauri name a forgotten setting", { timeout: 120_000 }, 
   const count = (who) => warnings.filter((text) => text.startsWith(`room "list": ${who} has joined without \`state\``)).length;
 
   const page = await (await loadPage(folder, two.sidecar, "main")).Kukuri.open();
-  const ada = await one.join("list", { password: "tulip", state: true });
-  const ben = await page.join("list", { password: "tulip" });
+  const ada = await one.join("list", { password: PASSWORD, state: true });
+  const ben = await page.join("list", { password: PASSWORD });
   assert.match(ada.fingerprint, /^\d{4}-\d{4}$/);
   assert.equal(ben.fingerprint, ada.fingerprint);
   assert.ok(!inspect(ada).includes(ada.fingerprint));
   while (!count("This device") || !count("Another member")) await sleep(20, null, { signal: t.signal });
   for (const room of [ada, ben]) assert.equal((await room.diagnose({ timeoutMs: 0.5 })).findings[0].code, "state_off");
 
-  await page.join("list", { password: "tulip", state: true });
+  await page.join("list", { password: PASSWORD, state: true });
   while ((await ada.diagnose({ timeoutMs: Infinity })).findings.length) await sleep(20, null, { signal: t.signal });
   assert.deepEqual([count("This device"), count("Another member")], [1, 1]);
 });

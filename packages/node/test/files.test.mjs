@@ -6,6 +6,7 @@ import { after, test } from "node:test";
 
 import { Kukuri, TestNetwork } from "../client.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
+import { newKey, PASSWORD } from "../testing/room_secrets.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const network = await TestNetwork.start({ command, env });
@@ -38,7 +39,7 @@ test("share copies unless it is told not to, and tells when an original is lost"
 test("fetch waits for the file, and leave removes it", LIMIT, async (t) => {
   const node = await Kukuri.open({ app: "files-test", network, command, env });
   t.after(() => node.close());
-  const ada = await ours.join("waiting", { password: "thorn" });
+  const ada = await ours.join("waiting", { password: PASSWORD });
   const ben = await node.join(await ada.invite());
   const [file, never] = [await ada.share(new Uint8Array([1]), { name: "rose.JPG" }), await ada.share(new Uint8Array([2]))];
   await ours.call("blob.clear", { topic_id: ada.id });
@@ -63,7 +64,7 @@ test("a keeper takes a file that is only in the state", LIMIT, async (t) => {
   const keeper = await Kukuri.open({ app: "files-test", network, command, env });
   t.after(() => keeper.close());
   await assert.rejects(ours.join("kept", { state: true, mirror: { bytes: 1 } }), TypeError);
-  const room = await ours.join("kept", { key: "0123456789abcdef".repeat(4), state: true, mirror: { maxBytes: 1000 } });
+  const room = await ours.join("kept", { key: newKey(), state: true, mirror: { maxBytes: 1000 } });
   const file = await room.add(new Uint8Array(9), { name: "me.png" });
   assert.equal(await room.kept(file, { timeoutMs: 0 }), "no_keeper");
   await keeper.call("topic.join", { invitation: await room.invite("keeper"), mirror: {} });
@@ -74,7 +75,7 @@ test("a keeper takes a file that is only in the state", LIMIT, async (t) => {
 test("a folder is shared and fetched like a file", LIMIT, async (t) => {
   const node = await Kukuri.open({ app: "files-test", network, command, env });
   t.after(() => node.close());
-  const ada = await ours.join("folders", { password: "thorn" });
+  const ada = await ours.join("folders", { password: PASSWORD });
   const ben = await node.join(await ada.invite());
   await mkdir(join(folder, "思い出", "夏"), { recursive: true });
   await Promise.all([writeFile(join(folder, "思い出", "夏", "a"), "sea"), writeFile(join(folder, "思い出", "b"), "")]);

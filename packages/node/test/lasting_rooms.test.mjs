@@ -76,7 +76,7 @@ test("`remembered` keeps the name and the limits, and a note is a warning once",
   await first.close();
   const [node, told] = [await open(t, { dataDir }), warnings(t)];
   const [room] = await node.remembered({ history: true });
-  const weak = await node.join("weak", { key: "0".repeat(64) });
+  const weak = await node.join("weak", { key: "0".repeat(64), checkSecret: false });
   await restart(node, weak);
   assert.deepEqual([room.me, (await settings(node, room)).history.max_messages], [{ name: "Ada" }, 5000]);
   assert.deepEqual([room.note, told()], [null, [weak.note]]);

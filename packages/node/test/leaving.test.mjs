@@ -10,6 +10,7 @@ import { entryStore } from "../stores.mjs";
 import { groupOf, startNodes } from "../testing/nodes.mjs";
 import { until } from "../testing/ports.mjs";
 import { killSidecar } from "../testing/real_sidecar.mjs";
+import { newKey } from "../testing/room_secrets.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const DEVICE = { deviceOnly: true };
@@ -88,7 +89,7 @@ test("a room goes on after any other failure of its leave", LIMIT, async (t) => 
 });
 
 test("an unsent message is refused in words for the user, and kept", LIMIT, async () => {
-  const room = await host.join("alone", { key: "ab".repeat(32), history: "forever" });
+  const room = await host.join("alone", { key: newKey(), history: "forever" });
   void room.send("only here");
   const error = await room.leave().then(assert.fail, (refusal) => refusal);
   assert.deepEqual([error.kind, error.details.reasons, await room.count()], ["last_copy", ["unsent"], 1]);
@@ -99,7 +100,7 @@ test("an unsent message is refused in words for the user, and kept", LIMIT, asyn
 });
 
 test("a write beside a leave is not accepted and then erased", LIMIT, async () => {
-  const room = await host.join("beside", { key: "cd".repeat(32), history: "forever", state: true });
+  const room = await host.join("beside", { key: newKey(), history: "forever", state: true });
   const [call, writes] = [host.call, []];
   host.call = (method, ...rest) => {
     if (method !== "topic.leave") return call(method, ...rest);

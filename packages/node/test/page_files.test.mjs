@@ -11,6 +11,7 @@ import { Kukuri, TestNetwork } from "../client.mjs";
 import { connect } from "../page.mjs";
 import { PIECE_BYTES } from "../page/files.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
+import { OTHER_PASSWORD, PASSWORD } from "../testing/room_secrets.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const network = await TestNetwork.start({ command, env });
@@ -21,7 +22,7 @@ after(async () => {
   await Promise.all([ours.close(), theirs.close(), network.close()]);
   await rm(folder, { recursive: true });
 });
-const ada = await ours.join("album", { password: "thorn" });
+const ada = await ours.join("album", { password: PASSWORD });
 const ben = await theirs.join(await ada.invite());
 
 const isAt = async (url, bytes) => bytes.equals(Buffer.from(await resolveObjectURL(url).arrayBuffer()));
@@ -54,7 +55,7 @@ test("a URL shows the ticket's file, and no folder", LIMIT, async () => {
 test("a page forwards a file with the guide's code, and gains no right by it", LIMIT, async (t) => {
   const guide = await readFile(new URL("../../../docs/guides/files.md", import.meta.url), "utf8");
   const { forward } = await import(`data:text/javascript,export ${encodeURIComponent(/^async function forward.*?^}/ms.exec(guide)[0])}`);
-  const second = await theirs.join("forwarded", { password: "leaf" });
+  const second = await theirs.join("forwarded", { password: OTHER_PASSWORD });
   async function roomsInPage(...permissions) {
     const { port1, port2 } = new MessageChannel();
     const served = serve(ours, port1, { permissions: ["default", "talk", ...permissions] });

@@ -9,6 +9,7 @@ import { Kukuri, TestNetwork } from "../client.mjs";
 import { isLikelyMistake, MIN_PIECE_LENGTH } from "../room_options.mjs";
 import { roomsStore } from "../stores.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
+import { newKey } from "../testing/room_secrets.mjs";
 
 const network = await TestNetwork.start({ command, env });
 const dataDir = await mkdtemp(join(tmpdir(), "pasted-"));
@@ -42,7 +43,7 @@ test("without the option, a likely mistake causes one warning for its room", asy
     [node, invitation.slice(72, 216), {}, 1],
     [store, "Garden", { invitationOnly: false }, 0],
     [store, "Garden", {}, 1],
-    [store, "Shed", { key: "ab".repeat(32) }, 0],
+    [store, "Shed", { key: newKey() }, 0],
     [store, await (await node.join("lobby")).invite(), {}, 0],
   ]) {
     mock.resetCalls();

@@ -10,6 +10,7 @@ import { decode, encode } from "../payload.mjs";
 import { costOf, MAX_UNREAD_BYTES, Reader } from "../reader.mjs";
 import { MAX_SESSIONS, Seen } from "../seen.mjs";
 import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
+import { PASSWORD } from "../testing/room_secrets.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const network = await TestNetwork.start({ command, env });
@@ -42,10 +43,10 @@ async function pair(t, options) {
 
 test("members meet by name and password, and exchange every kind of data", LIMIT, async (t) => {
   const [one, two] = await Promise.all([open(t), open(t)]);
-  const ada = await one.join("ばら", { password: "thorn", history: true, me: { name: "Ada" } });
+  const ada = await one.join("ばら", { password: PASSWORD, history: true, me: { name: "Ada" } });
   assert.equal((await ada.send({ text: "alone" })).state, "queued");
   assert.deepEqual(await ada.send({ x: 1 }, { keep: false }), { id: null, state: "alone" });
-  const ben = await two.join(" ばら ".normalize("NFD"), { password: "thorn", history: true, me: { name: "Ben" } });
+  const ben = await two.join(" ばら ".normalize("NFD"), { password: PASSWORD, history: true, me: { name: "Ben" } });
   const heard = ben.messages({ past: true });
   assert.deepEqual(await take(heard, 1), [{ text: "alone" }]);
   await present(ada, "Ada,Ben");
@@ -77,7 +78,7 @@ test("the stored past is read in order, and a late joiner gets it once", LIMIT, 
 });
 
 test("a room survives a killed sidecar, and repeats no message", LIMIT, async (t) => {
-  const { nodes, ada, ben } = await pair(t, { password: "thorn", history: true });
+  const { nodes, ada, ben } = await pair(t, { password: PASSWORD, history: true });
   const heard = ben.messages({ past: true });
   await ada.send("before");
   assert.deepEqual(await take(heard, 1), ["before"]);
@@ -130,7 +131,7 @@ test("a loop that reads late gets more than its queue holds", LIMIT, async (t) =
 });
 
 test("files are shared and fetched, as paths and as bytes", LIMIT, async (t) => {
-  const { ada, ben } = await pair(t, { password: "thorn" });
+  const { ada, ben } = await pair(t, { password: PASSWORD });
   const content = randomBytes(3_000_000);
   await writeFile(join(folder, "rose.jpg"), content);
   await ada.share(join(folder, "rose.jpg"), { fields: { text: "look" } });
@@ -160,7 +161,7 @@ test("a listener learns what became of a message", LIMIT, async (t) => {
 test("a profile remembers a private room with its past", LIMIT, async (t) => {
   const dataDir = join(folder, "profile");
   const first = await open(t, { dataDir });
-  await (await first.join("diary", { password: "thorn", history: true, remember: true })).send("dear diary");
+  await (await first.join("diary", { password: PASSWORD, history: true, remember: true })).send("dear diary");
   await first.close();
   const [room, ...others] = await (await open(t, { dataDir })).remembered({ me: { name: "Ada" } });
   assert.deepEqual([room.name, room.access, names(room.members), others], ["diary", "private", "Ada", []]);
@@ -171,7 +172,7 @@ test("mistakes are named, and none of them joins a public room", LIMIT, async (t
   const node = await open(t);
   await assert.rejects(node.join("a", { pasword: "x" }), /no option "pasword"/);
   await assert.rejects(node.join("a", { password: undefined }), /password is empty/);
-  const room = await node.join("a", { password: "x" });
+  const room = await node.join("a", { password: PASSWORD });
   await assert.rejects(node.join((await room.invite()).slice(0, 40)), (error) => error.is("invalid_params"));
   assert.equal(await node.join(`"${await room.invite()}"\n`), room);
   assert.equal((await node.call("topic.list")).topics.length, 1);

@@ -50,6 +50,7 @@ def _back_up(arguments: argparse.Namespace, password: str | None) -> int:
                 overwrite=arguments.overwrite,
                 unencrypted=arguments.unencrypted,
                 storage_key=arguments.storage_key,
+                check_secret=arguments.check_secret,
             )
     except FileExists:
         raise UnusableInput("FILE exists: choose another name; --overwrite replaces only a backup") from None

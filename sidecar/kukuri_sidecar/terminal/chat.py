@@ -28,8 +28,8 @@ from kukuri_sidecar.terminal.streams import is_interactive, stdin_lines
 
 EXIT_UNDELIVERED = 1
 PUBLIC_TWIN = (
-    "this profile has a group of this name: add --group to open it, "
-    "or leave out --data-dir for the public topic"
+    "this profile has a group or a private topic of this name: add --group or --ask-password, "
+    "or give its invitation; --access public enters the public topic, which strangers can read"
 )
 LIMITS_KEPT = "--hours is ignored, as it would delete stored messages: add --discard to delete them"
 # Key: the role that an invitation to a private topic gives. Value: the words printed before it.
@@ -274,10 +274,8 @@ def run(arguments: argparse.Namespace) -> int:
             if not chat.group.wait_until_in():
                 return EXIT_UNDELIVERED
             params = {"topic_id": chat.group.topic_id, "access": "private"}
-        elif params.get("allow_unsigned") and chat_group.groups_named(host, params["topic"]):
-            raise UnusableInput(PUBLIC_TWIN)
         follow = {"follow": chat.follow} if chat.history else {}
-        joined = host.call("topic.join", **params, **follow)
+        joined = _join(host, {**params, **follow})
         topic_id = joined["topic_id"]
         chat.attend(topic_id)
         if any(note["code"] == "history_limits_kept" for note in joined["notes"]):
@@ -327,6 +325,21 @@ def _as_line(message: Json, *, is_past: bool) -> Json:
         return {**message, "type": "history"}
     scope = "neighbors" if message["round"] is None and not message["stored"] else "swarm"
     return {**message, "type": "topic.message", "scope": scope, "verified": message["author"] is not None}
+
+
+def _join(host: Host, params: Json) -> Json:
+    """Join the topic. Raises UnusableInput if a name alone may be meant for something private."""
+    is_bare_name = params.get("allow_unsigned") and "access" not in params
+    # The sidecar compares names, and does not know that --group also takes the beginning of an id.
+    for group in chat_group.groups_named(host, params["topic"]) if is_bare_name else ():
+        if group["topic_id"].startswith(params["topic"].lower()):
+            raise UnusableInput(PUBLIC_TWIN)
+    try:
+        return host.call("topic.join", **params)
+    except RpcError as exc:
+        if is_bare_name and exc.kind == "access_mismatch":
+            raise UnusableInput(PUBLIC_TWIN) from None
+        raise
 
 
 def _how_to_join(topic: ChatTopic, ticket: str | None) -> str | None:

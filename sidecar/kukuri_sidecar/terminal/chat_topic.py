@@ -39,6 +39,10 @@ def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
         if arguments.hours is None:
             raise UnusableInput("--discard goes with --hours")
         topic.params["discard"] = True
+    if arguments.access == "public" and topic.is_group:
+        raise UnusableInput("--access public does not go with a group, which is private")
+    if arguments.access and not topic.is_group:
+        topic.params["access"] = arguments.access
     if arguments.greeting is not None:
         if not (topic.is_group and "invitation" in topic.params):
             raise UnusableInput("--greeting goes with an invitation to a group")
@@ -78,6 +82,7 @@ def _choose(arguments: argparse.Namespace) -> ChatTopic:
         params["key_hex"] = secrets.token_hex(32)
     elif has_lock:
         params["password"] = read_password(arguments.password_file)
+        params["check_secret"] = arguments.check_secret
     else:
         params["allow_unsigned"] = True  # Rust peers and plain topics do not sign.
     return ChatTopic(params, history is not None)

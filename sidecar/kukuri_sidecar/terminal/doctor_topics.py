@@ -46,8 +46,9 @@ def visits_of(arguments: argparse.Namespace) -> list[Visit]:
         if len(arguments.topic) != 1:
             raise UnusableInput("a password belongs to one name: give --topic NAME once")
         password = read_password(arguments.password_file)
-        return [Visit({"topic": arguments.topic[0], "password": password}, "private")]
-    visits = [Visit({"topic": name}, "public") for name in arguments.topic]
+        params = {"topic": arguments.topic[0], "password": password, "check_secret": arguments.check_secret}
+        return [Visit(params, "private")]
+    visits = [Visit({"topic": name, "access": "public"}, "public") for name in arguments.topic]
     if arguments.invitation_file is not None:
         lines = read_invitation_lines(arguments.invitation_file, "--invitation-file")
         visits.append(_invited("".join(lines.values())))

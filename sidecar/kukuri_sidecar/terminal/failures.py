@@ -37,10 +37,13 @@ def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.
         return EXIT_REFUSED
     except RpcError as exc:
         is_named = exc.kind in ("file_error", "source_changed") and "name" in exc.details
-        warn(f"{prefix}: {exc}" + (f" ({exc.details['name']})" if is_named else _HINTS.get(exc.kind, "")))
+        warn(
+            f"{prefix}: {_worded(exc)}"
+            + (f" ({exc.details['name']})" if is_named else _HINTS.get(exc.kind, ""))
+        )
         return EXIT_CODES.get(exc.kind, EXIT_REFUSED)
     except SidecarError as exc:
-        warn(f"{prefix}: {exc}" + _HINTS.get(exc.kind, ""))
+        warn(f"{prefix}: {_worded(exc)}" + _HINTS.get(exc.kind, ""))
         return EXIT_CODES.get(exc.kind, EXIT_REFUSED)
     except SidecarGone as exc:
         for line in (*exc.stderr, f"{prefix}: {exc}"):
@@ -53,3 +56,8 @@ def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.
         return 0
     except KeyboardInterrupt:
         return 0 if arguments.command in ("watch", "chat", "send", "expose", "forward") else EXIT_INTERRUPTED
+
+
+def _worded(error: Exception) -> str:
+    """Return the message, with the option of the command line in place of the param that it advises."""
+    return str(error).replace("`check_secret: false`", "--no-check-secret")

@@ -57,7 +57,7 @@ def run(arguments: argparse.Namespace) -> int:
     with Host(own_options(arguments)) as host:
         initialize(host, options_of(arguments))
         for topic in arguments.topic:
-            host.call("topic.join", topic=topic, visitor=True)
+            host.call("topic.join", topic=topic, access="public", visitor=True)
         updates = _updates(view, host, arguments.seconds or float("inf"))
         if arguments.json:
             for _ in updates:

@@ -16,7 +16,7 @@ _TRIMMED = (
 )
 # Matches characters that a user cannot see: zero-width, control and Unicode tag characters, and all white
 # space except U+0020.
-_UNSEEN = f"[{INVISIBLE}\x00-\x1f\x7f-\x9f\U000e0000-\U000e007f]|[^\\S ]"
+UNSEEN = f"[{INVISIBLE}\x00-\x1f\x7f-\x9f\U000e0000-\U000e007f]|[^\\S ]"
 
 
 def tidy_name(name: str) -> tuple[str, list[str]]:
@@ -47,7 +47,7 @@ def name_note(name: str) -> str | None:
     if nfc(name) != name:
         findings.append("is not in Unicode's standard form (NFC)")
     is_plain = name.isascii() and name.isprintable()
-    if not is_plain and (unseen := dict.fromkeys(re.findall(_UNSEEN, name))):
+    if not is_plain and (unseen := dict.fromkeys(re.findall(UNSEEN, name))):
         findings.append(f"holds invisible characters ({', '.join(f'U+{ord(char):04X}' for char in unseen)})")
     if not findings:
         return None

@@ -102,7 +102,7 @@ async def use_private_topic(ada, cy, saved):
     await reads(cy, saved["staff"], b"for the staff", b"agreed")
     assert await fetch(cy, saved["staff"], saved["staff file"]) == b"a file for the staff alone"
     (kept,) = (one for one in (await ada.call("topic.list"))["topics"] if one["access"] == "keeper")
-    await cy.call("topic.join", key_hex="5c" * 32, bootstrap=[ada.address], history={})
+    await cy.call("topic.join", key_hex="5c" * 32, check_secret=False, bootstrap=[ada.address], history={})
     await reads(cy, kept["topic_id"], b"kept unread")
 
 

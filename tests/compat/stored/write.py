@@ -122,7 +122,9 @@ class Life:
 
     async def private_topics(self) -> None:
         options = {"history": YEAR, "remember": True, "presence": {"state": {"name": "Ada"}}}
-        staff = (await self.ada.call("topic.join", topic="staff", password=PASSWORD, **options))["topic_id"]
+        staff = (
+            await self.ada.call("topic.join", topic="staff", password=PASSWORD, check_secret=False, **options)
+        )["topic_id"]
         self.saved |= {"staff": staff, "staff invitation": await groups.invite(self.ada, staff)}
         await self.ben.call("topic.join", invitation=self.saved["staff invitation"], history=YEAR)
         await are_neighbors(staff, self.ada, self.ben)
@@ -131,7 +133,9 @@ class Life:
         self.saved["staff file"] = await add(self.ada, staff, b"a file for the staff alone")
         self.read_file(staff, self.saved["staff file"])
         self.read_file(self.saved["public"], await add(self.ada, self.saved["public"], b"for all" * 5_000))
-        vault = (await self.ben.call("topic.join", key_hex="5c" * 32, history=YEAR))["topic_id"]
+        vault = (await self.ben.call("topic.join", key_hex="5c" * 32, check_secret=False, history=YEAR))[
+            "topic_id"
+        ]
         line = await groups.invite(self.ben, vault, role="keeper")
         await self.ada.call("topic.join", invitation=line, history=YEAR, remember=True)
         await are_neighbors(vault, self.ada, self.ben)

@@ -45,7 +45,8 @@ impl Page {
             json!({ "topic_id": made["topic_id"] })
         };
         let group = make("group.create", json!({ "name": "family" }));
-        let private = make("topic.join", json!({ "key_hex": "5a".repeat(32) }));
+        let key = "7692c3ad3540bb803c020b3aee66cd8887123234ea0c6e7143c0add73ff431ed";
+        let private = make("topic.join", json!({ "key_hex": key }));
         Self { page, group, private }
     }
 

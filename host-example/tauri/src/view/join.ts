@@ -65,6 +65,7 @@ function explain({ words }: Shell, error: unknown): string {
     if (error.kind === `invitation_${why}`) return words.group.standing[why].join(" ");
   }
   if (error.kind === "device_key_shared") return words.join.keyShared;
+  if (error.kind === "access_mismatch") return words.join.namesake;
   if (error.kind === "invalid_peer") return error.details.reason === "own id" ? words.join.own : words.join.damaged;
   return error.kind === "dial_timeout" || error.kind === "no_addresses" ? words.join.unreachable : reasonOf(error);
 }

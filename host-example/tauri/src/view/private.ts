@@ -1,4 +1,5 @@
 import { html, nothing } from "lit-html";
+import { KukuriError } from "tauri-plugin-kukuri-api";
 
 import { readEntry } from "../entry.ts";
 import { reasonOf } from "../live.ts";
@@ -47,7 +48,8 @@ function fields(shell: Shell, own: NonNullable<typeof form>) {
       if (form === own) dialog().close();
       if (entry.changes.length) shell.say([words.join.as(entry.name), ...entry.changes.map((one) => words.join[one])].join(" "));
     } catch (error) {
-      change({ isBusy: false, refusal: reasonOf(error) });
+      const isUnsafe = error instanceof KukuriError && error.details.path === "password";
+      change({ isBusy: false, refusal: isUnsafe ? words.private.unsafePassword : reasonOf(error) });
     }
   };
   // The text fields have no `name`, so no submission can put them into the address.

@@ -27,6 +27,7 @@ export const en = {
     normalised: "Its letters were put into their standard form (NFC), so that it matches on every device.",
     empty: "Type a topic’s name, or paste an invitation.",
     tooLong: "This name is too long. Please shorten it.",
+    namesake: "You have a private topic or a group of this name. Choose it in the list.",
     damaged: "This invitation is cut short or altered. Copy all of it, and nothing else.",
     newer: "This invitation needs a newer Kanoko. Please update it.",
     own: "This is your own invitation. Send it to a friend.",
@@ -135,6 +136,7 @@ export const en = {
     submit: { group: "Create", invitation: "Create", password: "Create or join" },
     noName: "Type a name. An invitation goes into “Join a topic”.",
     noPassword: "Type the password.",
+    unsafePassword: "This password is too easy to guess, or has unusual spaces. Take six random words. If the topic exists, ask for an invitation.",
   },
 
   online: {

@@ -38,6 +38,9 @@ class Joins:
             given["state"] = {**self._options.get("state", {}), **given["state"]}
         self._options.update(given, bootstrap=[*peers][:MAX_PEERS])
         self._options.update(access=joined["access"], presence=joined["presence"])
+        if way.keys() & {"password", "key_hex"} or "check_secret" in self._options:
+            # A new sidecar may not know that the room exists, and must take what the last one took.
+            self._options["check_secret"] = False
         if joined.get("standing") and joined["remembered"]:
             # A link or an exported key that is used again could bring a removed device back.
             self._ways = [{"topic_id": joined["topic_id"]}]

@@ -90,6 +90,10 @@ class JoinOptions(EntryOptions, total=False):
     """Makes the room private. A different password leads to a different room. Use six random words."""
     key: str
     """Makes the room private with 32 random bytes, as 64 hex digits."""
+    check_secret: bool
+    """``False`` takes a secret that is easy to guess or hard to type, as a room that exists may need."""
+    access: Literal["public", "private", "keeper"]
+    """Fail unless the room has it. ``"public"`` enters although a private room or a group has the name."""
     remember: bool
     """Join again at the next start, where ``remembered`` returns the room."""
 
@@ -121,6 +125,7 @@ def join_params(which: str, options: JoinOptions) -> Json:
         if not given.get(name, True):
             raise ValueError(f"{name} is empty: leave it out to join a public room")
     names = {"password": "password", "key": "key_hex", "remember": "remember", "peers": "bootstrap"}
+    names.update({name: name for name in ("check_secret", "access")})
     params = {names[name]: value for name, value in given.items() if name in names}
     if (greeting := options.get("greeting")) not in (None, ""):
         params.update(require_well_formed({"greeting": greeting}))
@@ -130,7 +135,12 @@ def join_params(which: str, options: JoinOptions) -> Json:
         params["same_device"] = same_device
     is_invitation = options.get("invitation_only") or _is_invitation(which)
     params.update({"invitation": which} if is_invitation else {"topic": tidy_name(which)[0]})
-    return {**params, **settings(options)}
+    params.update(settings(options))
+    is_bare_name = not (is_invitation or params.get("password") or params.get("key_hex"))
+    if is_bare_name and options.get("invitation_only") is False:
+        # Otherwise a stranger's group of the same name could lock the app out of its lobby.
+        params["access"] = params.get("access") or "public"
+    return params
 
 
 def create_params(options: CreateOptions) -> Json:

@@ -7,10 +7,11 @@ from collections.abc import Iterable, Iterator
 from threading import Lock
 from typing import BinaryIO
 
-from kukuri_sidecar.errors import BackupDamaged, BackupTooNew, WrongPassword
+from kukuri_sidecar.errors import BackupDamaged, BackupTooNew, InvalidParams, WrongPassword
 from kukuri_sidecar.net.memory_trimmer import trim
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.keys import STREAM_HEADER_BYTES, STREAM_TAG_BYTES, SecretStream, stretch
+from kukuri_sidecar.wire.secret_checks import hard_to_type
 from kukuri_sidecar.wire.topic_names import nfc
 
 MAGIC, VERSION = b"kukuri-sidecar encrypted backup\n", 1
@@ -19,6 +20,14 @@ DAMAGED = "the backup is damaged or cut short: copy it again, or use an earlier 
 TOO_NEW = "a newer sidecar has written this backup: update to restore it"
 
 _stretching = Lock()  # Two at once would exceed the memory budget.
+
+
+def require_typable(password: str) -> None:
+    """Raise InvalidParams if a user who types this password could not open the backup."""
+    if flaw := hard_to_type(password):
+        reason = f"{flaw}, so the typed password would not open the backup: remove or replace that"
+        advice = "to keep it, pass `check_secret: false`"
+        raise InvalidParams(f"password: {reason}; {advice}", path="password", reason=reason)
 
 
 def encrypted(chunks: Iterable[bytes], password: str) -> Iterator[bytes]:

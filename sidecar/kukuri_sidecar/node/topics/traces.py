@@ -78,9 +78,15 @@ class Traces:
             del self._traces[trace.topic_id]
 
     def has_private(self, name: str) -> bool:
-        """Return whether a private topic has this name, in any case."""
+        """Return whether a private topic has this name, in any case or width."""
         hashes = {trace.name_hash for trace in self if trace.name_hash}
-        return bool(hashes) and _hash(name) in hashes
+        if not hashes:
+            return False
+        from kukuri_sidecar.wire.folded_names import (
+            fold_name,  # Imported late, as Unicode's tables cost memory.
+        )
+
+        return _hash(name) in hashes or _hash(fold_name(name)) in hashes
 
 
 def _hash(name: str) -> str:
