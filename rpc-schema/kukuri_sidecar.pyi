@@ -2995,7 +2995,7 @@ class TopicJoinParams(TypedDict, total=False):
     same_device: bool
     """true: use the invitation although this device was restored with a key that the group has removed, which lets the old computer in too. false: fail with `device_key_shared`."""
     access: Literal["keeper", "private", "public"] | None
-    """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: any, except that a name alone fails if the profile has a private topic or a group of that name, and not the public one."""
+    """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check, but a name alone fails if the profile has a private topic or a group of that name, and not the public one."""
     follow: FollowParams | None
     """Also open a cursor as `topic.follow` does, before the first message can arrive."""
     visitor: bool | None
