@@ -2,7 +2,7 @@
 
 ##@ Examples
 board: $(BINARY) $(BOARD) ##* a team board in React; two tabs of your browser are two people
-	@echo "Open the address below. For a second person, add ?profile=ben in another tab."
+	@echo "Open the address below. For a second person, add &profile=ben in another tab."
 	@cd host-example/board && $(WITH_CHOSEN_BINARY) npm run --silent dev
 
 board-test: $(CAN_TEST) $(BINARY) ## the board, built from the packed packages and used by two people in Chromium; screenshots in .cache/board

@@ -17,6 +17,8 @@ export interface ServeOptions {
 export interface ListenOptions extends ServeOptions {
   /** The origins of the pages that may connect, such as `http://localhost:5173`. */
   origins: readonly string[] | (() => readonly string[]);
+  /** The secret in `url`, for pages that have it already. Default: a random one. */
+  token?: string;
 }
 
 export interface Served {

@@ -71,11 +71,11 @@ function describe({ name, message, kind = KINDS[name], retryable = kind === "sid
 
 /** @type {typeof import("./bridge.d.mts").listen} */
 export async function listen(node, given) {
-  checkOptions("listen", given, ["origins", "permissions", "allowPath"]);
-  const { origins, ...options } = given;
+  checkOptions("listen", given, ["origins", "permissions", "allowPath", "token"]);
+  const { origins, token: secret, ...options } = given;
   if (!Array.isArray(origins) && typeof origins !== "function") throw new TypeError('listen needs the origins of its pages: { origins: ["http://localhost:5173"] }');
   const permissions = new Permissions(options);
-  const token = Buffer.from(randomBytes(32).toString("hex"));
+  const token = Buffer.from(secret || randomBytes(32).toString("hex"));
   const nodeOf = async (/** @type {string} */ profile) => (typeof node === "function" ? node(profile) : node);
   /** @type {Set<{ close(): Promise<void> }>} */
   const pages = new Set();
@@ -95,7 +95,7 @@ export async function listen(node, given) {
   await once(server.listen(0, "127.0.0.1"), "listening");
   const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
   return {
-    url: `ws://127.0.0.1:${port}/?token=${token}`,
+    url: `ws://127.0.0.1:${port}/?token=${encodeURIComponent(String(token))}`,
     async close() {
       server.close().closeAllConnections();
       await Promise.all(Array.from(pages, (page) => page.close()));

@@ -25,8 +25,7 @@ export interface KukuriPlugin {
   transform(code: string, id: string): { code: string; map: null } | null;
   configureServer(server: unknown): Promise<void>;
   buildEnd(): Promise<void>;
-  transformIndexHtml(): Array<{ tag: string; attrs: Record<string, string>; injectTo: "head" }>;
 }
 
-/** Serves a node to each page. `?profile=ben` in the address chooses the person. Production builds are not affected. */
+/** Serves a node to each page of a browser that has opened the printed link. `?profile=ben` in the address chooses the person. Production builds are not affected. */
 export declare function kukuri(options: ViteOptions): KukuriPlugin;

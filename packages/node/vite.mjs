@@ -1,5 +1,5 @@
 /** A Vite plugin that gives pages a sidecar for each profile during development. Types are in vite.d.mts. */
-import { isAbsolute, relative, resolve, sep } from "node:path";
+import { join, resolve } from "node:path";
 
 import { listen } from "./bridge.mjs";
 import { Kukuri, TestNetwork } from "./client.mjs";
@@ -8,7 +8,9 @@ import { OPEN_OPTIONS } from "./kukuri.cjs";
 import { checkOptions } from "./options.mjs";
 import { failure, Permissions } from "./page/permissions.mjs";
 import { exposeSocket, serveChannel } from "./vite/channel.mjs";
+import { dataHome, loadKey, showKey, withKey } from "./vite/key.mjs";
 import { OwnPages } from "./vite/origins.mjs";
+import { requireUnserved } from "./vite/served.mjs";
 
 export const MAX_PROFILES = 16; // Each is a process, and any link to the page can ask for one.
 const PROFILE = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}_-]{0,23}$/u;
@@ -20,20 +22,22 @@ export function kukuri(given) {
   const { permissions, allowPath, inspector: isInspected = true, ...options } = given;
   /**
    * Newest first. When Vite restarts, it makes a new server before it closes the old one.
-   * @type {Array<{ bridge: { url?: string, close(): Promise<void> }, profiles: Profiles, inspector?: { url: string, close(): void } }>}
+   * @type {Array<{ key: string, bridge: { url?: string, close(): Promise<void> }, profiles: Profiles, inspector?: { url: string, close(): void } }>}
    */
   const servers = [];
   return {
     name: "kukuri",
     apply: "serve",
     api: { node: (profile = "default") => servers[0].profiles.open(profile), inspector: () => servers[0].inspector?.url },
-    transform: exposeSocket,
+    transform: (code, id) => exposeSocket(code, id, servers[0].key, servers[0].bridge.url),
     /** @param {any} server */
     async configureServer(server) {
-      const profiles = new Profiles(options, [server.config.root, ...server.config.server.fs.allow]);
+      const profiles = new Profiles(options, server.config);
       profiles.folder("default"); // A wrong dataDir fails at the start.
       const granted = { permissions, allowPath };
       void new Permissions(granted); // So does a wrong permission.
+      const key = await loadKey(server.config);
+      showKey(server, key);
       const open = (/** @type {string} */ profile) =>
         profiles.open(profile).catch((error) => {
           server.config.logger.error(`kukuri: ${error.message}`);
@@ -45,9 +49,13 @@ export function kukuri(given) {
         next();
       });
       const hasChannel = server.config.server.ws !== false;
-      const bridge = hasChannel ? serveChannel(server.ws, open, ownPages, granted) : await listen(open, { ...granted, origins: () => [...ownPages.origins] });
+      const remind = (/** @type {string} */ origin) =>
+        server.config.logger.warn(`kukuri: a page has come without the key. If it is yours, open ${withKey(origin + server.config.base, key)}`);
+      const bridge = hasChannel
+        ? serveChannel(server.ws, open, { ownPages, key, remind }, granted)
+        : await listen(open, { ...granted, token: key, origins: () => [...ownPages.origins] });
       const inspector = isInspected ? await startInspector(server, options.app, profiles) : undefined;
-      servers.unshift({ bridge, profiles, inspector });
+      servers.unshift({ key, bridge, profiles, inspector });
     },
     // Vite waits for this when it closes a server, so the profiles are unlocked before the next one opens them.
     async buildEnd() {
@@ -55,10 +63,6 @@ export function kukuri(given) {
       oldest?.inspector?.close();
       await oldest?.bridge.close();
       await oldest?.profiles.close();
-    },
-    transformIndexHtml() {
-      const { url } = servers[0].bridge;
-      return url ? [{ tag: "meta", attrs: { name: "kukuri-bridge", content: url }, injectTo: "head" }] : [];
     },
   };
 }
@@ -88,16 +92,16 @@ class Profiles {
   running = new Map();
   onStart = () => {};
   #options;
-  #served;
+  #config;
   /** @type {Map<string, Promise<Kukuri>>} */
   #nodes = new Map();
   /** @type {Promise<TestNetwork> | undefined} */
   #network;
 
-  /** @param {import("./vite.d.mts").ViteOptions} options @param {string[]} served the folders whose files Vite hands out */
-  constructor(options, served) {
+  /** @param {import("./vite.d.mts").ViteOptions} options @param {unknown} config Vite's resolved one */
+  constructor(options, config) {
     this.#options = options;
-    this.#served = served;
+    this.#config = config;
   }
 
   /** @param {string} typed */
@@ -116,13 +120,10 @@ class Profiles {
 
   /** @param {string} name */
   folder(name) {
-    const { dataDir } = this.#options;
-    if (!dataDir) return undefined;
-    const folder = typeof dataDir === "function" ? resolve(dataDir(name)) : resolve(dataDir, name);
-    for (const served of this.#served) {
-      const way = relative(served, folder);
-      if (way.split(sep)[0] !== ".." && !isAbsolute(way)) throw new Error(`Vite would serve the private keys in ${folder}: choose a dataDir outside ${served}`);
-    }
+    const { dataDir, ephemeral } = this.#options;
+    if (!dataDir && ephemeral) return undefined;
+    const folder = dataDir ? (typeof dataDir === "function" ? resolve(dataDir(name)) : resolve(dataDir, name)) : undefined;
+    requireUnserved(this.#config, folder ?? join(dataHome(), "kukuri-sidecar-apps"), "the private keys", "choose a dataDir outside it");
     return folder;
   }
 

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { createServer } from "vite";
 
-const { startBrowser } = await import(process.argv[2]);
+const { KEY, startBrowser } = await import(process.argv[2]);
 const browser = await startBrowser();
 const PROBE = "(globalThis.rendered ??= []).push(message); globalThis.room = room;";
 function transform(code, id) {
@@ -76,7 +76,7 @@ async function staysUnread(count) {
 try {
   page.setDefaultTimeout(60_000);
   await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
-  await page.goto(`${(await server.listen()).resolvedUrls.local[0]}?profile=ada`);
+  await page.goto(`${(await server.listen()).resolvedUrls.local[0]}?key=${KEY}&profile=ada`);
   const [adaNode, benNode] = await Promise.all(["ada", "ben"].map(server.config.plugins.find(({ name }) => name === "kukuri").api.node));
 
   // Mistakes are explained in plain words, and the invitation can be copied.

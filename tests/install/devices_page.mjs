@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { createServer } from "vite";
 
-const { startBrowser } = await import(process.argv[2]);
+const { KEY, startBrowser } = await import(process.argv[2]);
 const browser = await startBrowser();
 const server = await createServer({ mode: "test", logLevel: "warn", server: { host: "127.0.0.1", port: 0 } });
 const PICTURE = Buffer.from("R0lGODlhAQABAIAAAP8AAAAAACwAAAAAAQABAAACAkQBADs=", "base64");
@@ -22,7 +22,7 @@ async function open(profile) {
   const page = await browser.newPage();
   page.setDefaultTimeout(60_000);
   page.on("pageerror", (error) => errors.push(error));
-  await page.goto(`${server.resolvedUrls.local[0]}?profile=${profile}`);
+  await page.goto(`${server.resolvedUrls.local[0]}?key=${KEY}&profile=${profile}`);
   return page;
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 
 import { createServer } from "vite";
 
-const { startBrowser } = await import(process.argv[2]);
+const { KEY, startBrowser } = await import(process.argv[2]);
 const browser = await startBrowser();
 const server = await createServer({ mode: "test", logLevel: "warn", server: { host: "127.0.0.1", port: 0 } });
 const page = await browser.newPage();
@@ -28,7 +28,7 @@ async function enter(node, invitation, options) {
 try {
   page.setDefaultTimeout(60_000);
   await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
-  await page.goto(`${(await server.listen()).resolvedUrls.local[0]}?profile=ada`);
+  await page.goto(`${(await server.listen()).resolvedUrls.local[0]}?key=${KEY}&profile=ada`);
   const [adaNode, benNode, cemNode] = await Promise.all(["ada", "ben", "cem"].map(server.config.plugins.find(({ name }) => name === "kukuri").api.node));
   await type("Name of a new group", "Garden");
   await type("Your name", "Ada");

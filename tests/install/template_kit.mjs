@@ -7,7 +7,7 @@ import { pathToFileURL } from "node:url";
 import { createServer } from "vite";
 
 const { REPOSITORY, SCREENSHOTS } = process.env;
-const { startBrowser } = await import(pathToFileURL(join(REPOSITORY, "packages/node/testing/chromium.mjs")));
+const { KEY, startBrowser } = await import(pathToFileURL(join(REPOSITORY, "packages/node/testing/chromium.mjs")));
 const AXE = readFileSync(join(REPOSITORY, "packages/node_modules/axe-core/axe.min.js"), "utf8");
 const MOST_TABS = 80;
 
@@ -21,7 +21,7 @@ export async function withApp({ name, viewport = WIDE, onlyKeys = false, mode = 
     const page = await browser.newPage();
     page.setDefaultTimeout(60_000);
     await page.setViewportSize(viewport);
-    await page.goto(`${server.resolvedUrls.local[0]}?profile=${profile}`);
+    await page.goto(`${server.resolvedUrls.local[0]}?key=${KEY}&profile=${profile}`);
     return new Tab(page, name, onlyKeys);
   }
   try {

@@ -133,7 +133,7 @@ def test_the_chat_works_in_chromium(projects: Projects, script: str) -> None:
 def test_the_printed_command_serves_the_chat(projects: Projects) -> None:
     with projects.shell.start(projects.printed["react"]) as terminal:
         url = next(
-            found[1] for line in terminal.process.stdout if (found := re.search(r"Local: +(\S+)", line))
+            found[1] for line in terminal.process.stdout if (found := re.search(r"Local: +(\S+)\?key=", line))
         )
         with build_opener(ProxyHandler({})).open(f"{url}src/App.tsx") as answer:
             assert b"ada-s-chat" in answer.read()

@@ -13,6 +13,7 @@ import pytest
 from kits.commands import running
 from kukuri_sidecar.terminal import local_service
 from kukuri_sidecar.terminal.decoding import UnusableInput
+from peers import released
 from peers.sidecar import DEADLINE_S, ROOT
 
 INVITATION = r"kukuritopic\w+"
@@ -49,7 +50,9 @@ def vite(folder, port, client=ROOT, **settings):
         const at = {{ host: "127.0.0.1", port: {port}, strictPort: true, watch: null, https, ...server }};
         await (await createServer({{ ...own, server: at }})).listen();
         console.log("it runs");"""
-    with running("--input-type=module", "-e", code, program=["node"], cwd=ROOT / "packages") as server:
+    with running(
+        "--input-type=module", "-e", code, program=["node"], cwd=ROOT / "packages", KUKURI_DEV_KEY="k"
+    ) as server:
         server.until("it runs")
         yield
 
@@ -130,14 +133,14 @@ def test_other_invitations_are_not_used_up(tmp_path):
 
 
 @pytest.mark.long
-def test_vite_with_the_plugin_is_refused_also_in_the_place_of_another_server(tmp_path):
+def test_vite_with_a_keyless_plugin_is_refused_also_in_the_place_of_another_server(tmp_path):
     port = free_port()
     with running("expose", port) as ada:
         ada.until("nothing listens")
-        with vite(tmp_path, port, client=None):
+        with vite(tmp_path, port):
             ada.until("answers now")
         ada.until("(?s)answers now.*nothing listens")
-        with vite(tmp_path, port):
+        with vite(tmp_path, port, released.folder_of()):
             assert (ada.end(), "kukuri plugin" in ada.seen) == (2, True)
             said = refusal("expose", port)
             assert ("kukuri plugin" in said, "kukuritopic" in said) == (True, False)
@@ -153,8 +156,9 @@ def test_the_plugin_is_recognised(tmp_path, case):
             pytest.skip("it needs openssl")
         line = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost"]
         subprocess.run([*line, "-keyout", pem, "-out", pem], check=True, capture_output=True)
-    with vite(tmp_path, port, **settings.get(case, {})):
-        assert local_service.kind_at(("127.0.0.1", port)) == "vite_with_plugin"
+    for client, kind in ((released.folder_of(), "vite_without_key"), (ROOT, "vite")):
+        with vite(tmp_path, port, client, **settings.get(case, {})):
+            assert local_service.kind_at(("127.0.0.1", port)) == kind
 
 
 def test_a_server_with_the_plugins_mark_is_refused():

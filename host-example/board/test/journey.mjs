@@ -20,11 +20,12 @@ let hasFailed = false;
 before(async () => {
   home = await mkdtemp(join(tmpdir(), "board-"));
   Object.assign(process.env, { HOME: home, XDG_DATA_HOME: home, LOCALAPPDATA: home, APPDATA: home }); // The profiles go there.
+  process.env.KUKURI_DEV_KEY = "key-of-the-tests";
   server = await createServer({ logLevel: "warn", server: { host: "127.0.0.1", port: 0, watch: null } });
   await server.listen();
   browser = await launch();
-  const [url] = server.resolvedUrls.local;
-  [ada, ben] = await Promise.all([Person.open(browser, `${url}?profile=ada`, "light"), Person.open(browser, `${url}?profile=ben`, "dark")]);
+  const url = `${server.resolvedUrls.local[0]}?key=${process.env.KUKURI_DEV_KEY}`;
+  [ada, ben] = await Promise.all([Person.open(browser, `${url}&profile=ada`, "light"), Person.open(browser, `${url}&profile=ben`, "dark")]);
 });
 
 after(async () => {

@@ -4,7 +4,7 @@ import { join } from "node:path";
 
 import { createServer } from "vite";
 
-import { startBrowser } from "../../../packages/node/testing/chromium.mjs";
+import { KEY, startBrowser } from "../../../packages/node/testing/chromium.mjs";
 import { kukuri } from "../../../packages/node/vite.mjs";
 import capability from "../src-tauri/capabilities/default.json" with { type: "json" };
 
@@ -31,7 +31,7 @@ async function say(text) {
 
 try {
   await server.listen();
-  await page.goto(`${server.resolvedUrls.local[0]}?profile=ada`);
+  await page.goto(`${server.resolvedUrls.local[0]}?key=${KEY}&profile=ada`);
   const [ada, ben] = [await sidecars.api.node("ada"), await sidecars.api.node("ben")];
   const garden = await ben.create("Garden");
   await garden.send({ name: "Ben", text: "Beans" });

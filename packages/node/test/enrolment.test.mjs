@@ -37,7 +37,8 @@ test("one line gives groups and the account a keeper", { timeout: 180_000 }, asy
 
   async function as(profile, work) {
     const plugin = kukuri({ app: "garden", network: "test", config: { keepers: [keeper.ticket] }, dataDir: at("people"), inspector: false, command, env });
-    await plugin.configureServer({ config: { root: at("site"), server: { fs: { allow: [] }, ws: false } }, middlewares: { use() {} } });
+    process.env.KUKURI_DEV_KEY = "key-of-the-tests";
+    await plugin.configureServer({ config: { root: at("site"), logger: { info() {} }, server: { fs: { allow: [] }, ws: false } }, middlewares: { use() {} } });
     const stop = stopping(() => plugin.buildEnd());
     const node = await plugin.api.node(profile);
     const result = await work(node, (await node.remembered()).find((one) => one.name === "family"));

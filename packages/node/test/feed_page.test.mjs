@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { createServer } from "vite";
 
-import { startBrowser } from "../testing/chromium.mjs";
+import { KEY, startBrowser } from "../testing/chromium.mjs";
 import { until } from "../testing/ports.mjs";
 import { guide, makeProject, SIDECAR_SCRIPT } from "../testing/project.mjs";
 import { env } from "../testing/real_sidecar.mjs";
@@ -38,7 +38,7 @@ test("a page switches a source, joins, publishes and reads the feed, also after 
   const printed = [];
   tab.on("console", (line) => printed.push(line.text()));
   await tab.exposeFunction("bensTicket", async () => (await ben.call("node.ticket")).ticket);
-  await tab.goto(vite.resolvedUrls.local[0]);
+  await tab.goto(`${vite.resolvedUrls.local[0]}?key=${KEY}`);
   const { value: hello } = await heard.next();
   assert.deepEqual([hello.author, atob(hello.payload_b64)], [ada.id, "hello"]);
 

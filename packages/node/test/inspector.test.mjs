@@ -29,13 +29,13 @@ async function watched(t) {
 test("only the terminal has the token, and only the inspector's own page is answered", LIMIT, async () => {
   const { hash, port, hostname } = new URL(url);
   assert.equal(hostname, "127.0.0.1");
-  assert.deepEqual(printed, [`  ➜  Inspector: ${url}`]);
+  assert.deepEqual(printed.slice(1), [`  ➜  Inspector: ${url}`]);
   const page = await send(url, "/", { method: "GET", origin: null, authorization: null });
   assert.match(page.headers["content-security-policy"], /^default-src 'none'; script-src 'self';/);
-  for (const text of [JSON.stringify(plugin.transformIndexHtml()), String(await page.toArray())]) assert.ok(!text.includes(hash.slice(1)));
+  for (const text of [plugin.transform("function createHotContext", "vite/dist/client/client.mjs").code, String(await page.toArray())]) assert.ok(!text.includes(hash.slice(1)));
 
   const strangers = [
-    ...[null, "", "Bearer ", `Bearer ${"0".repeat(32)}`, `Bearer ${hash.slice(1)}0`].map((authorization) => ({ authorization })),
+    ...[null, "", "Bearer ", `Bearer ${"0".repeat(32)}`, `Bearer ${hash.slice(1)}0`, `Bearer ${process.env.KUKURI_DEV_KEY}`].map((authorization) => ({ authorization })),
     ...[null, "null", "http://127.0.0.1:5173", `http://localhost:${port}`].map((origin) => ({ origin })),
     { host: `other.invalid:${port}`, origin: `http://other.invalid:${port}` },
     { method: "GET" },
@@ -60,7 +60,8 @@ test("no key, invitation or payload for one peer reaches the page", LIMIT, async
   const { recovery } = await ada.call("group.export", { topic_id: room.id });
   const file = await room.sharePrivate(person, Buffer.from("a diary"));
   const wrapped = invitation.toUpperCase().replace(/.{30}/g, "$&\n> ");
-  const pasted = [invitation, { text: `come: ${wrapped}` }, invitation.slice(20), { [recovery]: 1 }, file, { password: "SECRET-1" }, "socks5://ada:SECRET-2@127.0.0.1:1"];
+  const cutTicket = file.ticket.slice(0, 100); // The sidecar refuses to send a whole one to everybody.
+  const pasted = [invitation, { text: `come: ${wrapped}` }, invitation.slice(20), { [recovery]: 1 }, cutTicket, { password: "SECRET-1" }, "socks5://ada:SECRET-2@127.0.0.1:1"];
   for (const data of [...pasted, Buffer.from(invitation), `${" ".repeat(MAX_TEXT - 35)}${invitation.slice(20)}`]) await room.send(data);
   await room.state.set(invitation.slice(0, 200), { link: `https://example.invalid/#${invitation}` });
   await room.state.set("password", "SECRET-3");

@@ -9,7 +9,7 @@ import { createInterface } from "node:readline";
 import { after, test } from "node:test";
 import { build, createLogger, createServer } from "vite";
 
-import { startBrowser } from "../testing/chromium.mjs";
+import { KEY, startBrowser } from "../testing/chromium.mjs";
 import { OPTIONS, startPlugin, subscriptions } from "../testing/inspected.mjs";
 import { until } from "../testing/ports.mjs";
 import { makeProject } from "../testing/project.mjs";
@@ -167,7 +167,7 @@ test("neither the app's page nor its build learns of the inspector", LIMIT, asyn
   t.after(() => app.close());
   app.on("response", (response) => heard.push(response.text().catch(() => "")));
   app.on("websocket", (socket) => socket.on("framereceived", ({ payload }) => heard.push(payload)));
-  await app.goto(`${vite.resolvedUrls.local[0]}?profile=cleo`);
+  await app.goto(`${vite.resolvedUrls.local[0]}?key=${KEY}&profile=cleo`);
   await app.evaluate(async () => (await window.connect()).id);
   assert.doesNotMatch((await Promise.all(heard)).join(), new RegExp(`${hash.slice(1)}|127.0.0.1:${port}`));
   const withToken = ([to, token]) => fetch(to, { method: "POST", headers: { authorization: `Bearer ${token}` } }).then(() => "answered", () => "refused");

@@ -1,14 +1,20 @@
 /** What protects a page and its host. It needs neither Vite nor a browser, so that `make test` runs it. */
 import assert from "node:assert/strict";
 import { resolveObjectURL } from "node:buffer";
+import { EventEmitter } from "node:events";
+import { mkdtemp, readFile, realpath, rm, stat, writeFile } from "node:fs/promises";
 import { get } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, test } from "node:test";
 import { fileURLToPath } from "node:url";
 
 import { listen, serve } from "../bridge.mjs";
 import { Kukuri, TestNetwork } from "../client.mjs";
 import { connect } from "../page.mjs";
+import { until } from "../testing/ports.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
+import { kukuri } from "../vite.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const network = await TestNetwork.start({ command, env });
@@ -47,20 +53,83 @@ test("a URL never has a type that can hold a script", LIMIT, async (t) => {
   assert.equal(await typeOf({ type: "text/html", name: "A.JPG" }), "image/jpeg");
 });
 
+const OURS = "http://localhost:5173";
+const status = (url, origin) =>
+  new Promise((resolve, reject) => {
+    const headers = { origin, connection: "upgrade", upgrade: "websocket", "sec-websocket-key": "a" };
+    const answered = ({ statusCode, socket }) => {
+      socket.destroy();
+      resolve(statusCode);
+    };
+    get(url.replace("ws", "http"), { headers }, answered).on("upgrade", answered).on("error", reject);
+  });
+
 test("the bridge needs both the page's origin and its token", LIMIT, async (t) => {
-  const ours = "http://localhost:5173";
-  const bridge = await listen(host, { origins: [ours] });
+  const bridge = await listen(host, { origins: [OURS] });
   t.after(() => bridge.close());
-  const status = (url, origin) =>
-    new Promise((resolve, reject) => {
-      const headers = { origin, connection: "upgrade", upgrade: "websocket", "sec-websocket-key": "a" };
-      const answered = ({ statusCode, socket }) => {
-        socket.destroy();
-        resolve(statusCode);
-      };
-      get(url.replace("ws", "http"), { headers }, answered).on("upgrade", answered).on("error", reject);
-    });
-  assert.equal(await status(bridge.url, ours), 101);
-  assert.equal(await status(bridge.url, `${ours}0`), 403);
-  assert.equal(await status(`${bridge.url.slice(0, -1)}x`, ours), 403);
+  assert.equal(await status(bridge.url, OURS), 101);
+  assert.equal(await status(bridge.url, `${OURS}0`), 403);
+  assert.equal(await status(`${bridge.url.slice(0, -1)}x`, OURS), 403);
+});
+
+/** What Vite sees of its own page, and equally of a friend's through a tunnel. */
+const REQUEST = { socket: { localPort: 5173, remoteAddress: "127.0.0.1" }, headers: { host: "localhost:5173", origin: OURS } };
+const home = await realpath(await mkdtemp(join(tmpdir(), "guards-")));
+const keyFile = join(home, "kukuri-sidecar-vite", "key");
+after(() => rm(home, { recursive: true }));
+
+/** Gives the plugin what it needs of Vite in middleware mode. vite_channel.test.mjs has the real one, and a browser. */
+async function startPlugin(t, { variable = "", options, fs, ws, ...others } = {}) {
+  Object.assign(process.env, { KUKURI_DEV_KEY: variable, XDG_DATA_HOME: home, LOCALAPPDATA: home });
+  const [printed, channel] = [[], new EventEmitter()];
+  const logger = { info: (line) => printed.push(line), warn: (line) => printed.push(line) };
+  const config = { root: join(home, "site"), base: "/", logger, server: { ws, fs: { allow: [], ...fs } }, ...others };
+  const plugin = kukuri({ app: "garden", ephemeral: true, inspector: false, network, command, env, ...options });
+  await plugin.configureServer({ config, ws: channel, middlewares: { use: (handle) => handle(REQUEST, null, () => {}) } });
+  t.after(() => plugin.buildEnd());
+  const { code } = plugin.transform("function createHotContext", "vite/dist/client/client.mjs");
+  return { printed, channel, code, key: decodeURIComponent(printed[0].split("?key=")[1]) };
+}
+
+test("Vite's socket serves a page only with the key, and the terminal repeats the link once", LIMIT, async (t) => {
+  const { channel, key, code, printed } = await startPlugin(t);
+  async function ask(given) {
+    const heard = [];
+    const client = { socket: new EventEmitter(), send: (_, data) => heard.push(data) };
+    channel.emit("connection", client.socket, REQUEST);
+    channel.emit("kukuri:link", { link: "a", profile: "", key: given }, client);
+    channel.emit("kukuri:link", { link: "a", text: JSON.stringify({ kukuri: { id: "1", command: "call", args: { method: "ping" } } }) }, client);
+    await until(() => heard.length > 0);
+    return heard;
+  }
+  for (const wrong of [undefined, "", [key], key.slice(1), `${key.slice(1)}x`, `${key}0`]) assert.deepEqual(await ask(wrong), [{ link: "a", isRefused: true }]);
+  assert.ok(JSON.parse((await ask(key))[0].text).kukuri.value);
+  assert.deepEqual(printed.slice(1), [`kukuri: a page has come without the key. If it is yours, open ${OURS}/?key=${key}`]);
+  assert.ok(!code.includes(key));
+});
+
+test("without Vite's socket, the plugin's own port needs the key, which no page is given", LIMIT, async (t) => {
+  const { code, key } = await startPlugin(t, { ws: false });
+  const [address] = /ws:\/\/127[^"]*/.exec(code);
+  assert.deepEqual([await status(address, OURS), await status(`${address}/?token=${key}`, OURS), code.includes(key)], [403, 101, false]);
+});
+
+test("the key outlasts Vite in a file of the user's own, unless KUKURI_DEV_KEY sets it", LIMIT, async (t) => {
+  await rm(keyFile, { force: true });
+  const [{ key }, rival] = await Promise.all([startPlugin(t), startPlugin(t)]);
+  assert.match(key, /^[0-9a-f]{48}$/);
+  assert.deepEqual([rival.key, (await startPlugin(t)).key, (await readFile(keyFile, "utf8")).slice(0, 48)], [key, key, key]);
+  if (process.platform !== "win32") assert.equal((await stat(keyFile)).mode & 0o777, 0o600);
+  for (const variable of ["a&b", ' "a&b"\r\n']) assert.equal((await startPlugin(t, { variable })).key, "a&b");
+  await writeFile(keyFile, "\ufeff\r\n");
+  assert.match((await startPlugin(t)).key, new RegExp(`^(?!${key})[0-9a-f]{48}$`));
+});
+
+test("the plugin does not start if Vite would serve its key or the profiles", LIMIT, async (t) => {
+  for (const settings of [{ root: home }, { publicDir: home }, { fs: { allow: [home] } }, { fs: { strict: false } }]) {
+    await assert.rejects(startPlugin(t, settings), /would serve the plugin's key/);
+    await assert.rejects(startPlugin(t, { ...settings, variable: "k", options: { ephemeral: false } }), /would serve the private keys/);
+    await startPlugin(t, { ...settings, variable: "k" });
+  }
+  await assert.rejects(startPlugin(t, { variable: "k", env: { KUKURI_DEV_KEY: "k" } }), /envPrefix/);
 });

@@ -12,7 +12,7 @@ import WebSocket from "ws";
 import { listen, serve } from "../bridge.mjs";
 import { connect } from "../page.mjs";
 import { MAX_MESSAGE_BYTES } from "../page/socket_port.mjs";
-import { startBrowser } from "../testing/chromium.mjs";
+import { KEY, startBrowser } from "../testing/chromium.mjs";
 import { holds, portMain, until } from "../testing/ports.mjs";
 import { guideFiles, makeProject, SIDECAR_SCRIPT, TOOLS } from "../testing/project.mjs";
 import { env, initialize } from "../testing/real_sidecar.mjs";
@@ -53,7 +53,7 @@ test("two tabs are two people, through a reload, a hot update and a restart of V
     document.title = "${version} " + (room === window.room);
     window.room = room;`);
   await edit("first");
-  await Promise.all([ada.goto(origin), ben.goto(`${origin}/?profile=Ben`)]);
+  await Promise.all([ada.goto(`${origin}/?key=${KEY}`), ben.goto(`${origin}/?key=${KEY}&profile=Ben`)]);
   for (const tab of [ada, ben]) await shows(tab, 2);
   const { id } = await nodeOf("ben");
   assert.notEqual((await nodeOf()).id, id);
@@ -78,7 +78,7 @@ test("two tabs are two people, through a reload, a hot update and a restart of V
 
 test("the built page reaches a host through the guide's preload script", LIMIT, async (t) => {
   const { output } = await build(settings);
-  assert.doesNotMatch(output[0].code, /kukuri:link|vite:ws|Vite has ended/);
+  assert.doesNotMatch(output[0].code, /kukuri:link|kukuri-dev-key|vite:ws|Vite has ended/);
   assert.doesNotMatch(await readFile(join(root, "dist/index.html"), "utf8"), /kukuri/);
   const site = await preview({ ...settings, preview: { host: "127.0.0.1", port: 0 } });
   const tab = await browser.newPage();

@@ -8,7 +8,7 @@ import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { build, createServer } from "vite";
 
-import { startBrowser } from "../testing/chromium.mjs";
+import { KEY, startBrowser } from "../testing/chromium.mjs";
 import { guideFiles, makeProject, REPOSITORY, SIDECAR_SCRIPT, TOOLS, write } from "../testing/project.mjs";
 import { command, env, initialize, loopbackEnv } from "../testing/real_sidecar.mjs";
 import { kukuri } from "../vite.mjs";
@@ -30,7 +30,7 @@ test("SvelteKit renders the guide's page, which then connects", LIMIT, async (t)
   const [vite, browser] = await Promise.all([createServer({ configFile: false, logLevel: "error", plugins: [sveltekit(), plugin], server }), startBrowser()]);
   t.after(() => Promise.all([browser.close(), vite.close()]));
   const tab = await browser.newPage();
-  await tab.goto(`${(await vite.listen()).resolvedUrls.local[0]}?profile=ben`);
+  await tab.goto(`${(await vite.listen()).resolvedUrls.local[0]}?key=${KEY}&profile=ben`);
   assert.equal(await tab.locator("p").textContent(), (await plugin.api.node("ben")).id);
 });
 

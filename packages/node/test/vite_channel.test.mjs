@@ -3,13 +3,15 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtemp, readdir, readFile, realpath, rm } from "node:fs/promises";
 import http from "node:http";
+import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { createServer } from "vite";
+import { stripVTControlCharacters } from "node:util";
+import { createLogger, createServer } from "vite";
 import WebSocket from "ws";
 
-import { startBrowser } from "../testing/chromium.mjs";
+import { KEY, startBrowser } from "../testing/chromium.mjs";
 import { holds, until } from "../testing/ports.mjs";
 import { makeProject } from "../testing/project.mjs";
 import { command, env, initialize } from "../testing/real_sidecar.mjs";
@@ -46,7 +48,7 @@ async function start(t, { server, ...others } = {}) {
 async function visit(t, url) {
   const tab = await browser.newPage();
   t.after(() => tab.close());
-  await tab.goto(url);
+  await tab.goto(`${url}${url.includes("?") ? "&" : "?"}key=${KEY}`);
   return tab;
 }
 
@@ -60,7 +62,7 @@ async function caller(origin, options) {
   await once(socket, "open");
   const send = (data) => socket.send(JSON.stringify({ type: "custom", event: "kukuri:link", data }));
   async function ask(id, profile = "") {
-    send({ link: "same", profile, text: JSON.stringify({ kukuri: { id, command: "call", args: { method: "ping" } } }) });
+    send({ link: "same", key: KEY, profile, text: JSON.stringify({ kukuri: { id, command: "call", args: { method: "ping" } } }) });
     await until(() => heard.length > 0);
     const { text, isRefused } = heard.shift();
     return isRefused ? "refused" : JSON.parse(text).kukuri;
@@ -126,12 +128,59 @@ test("other origins, addresses and proxies are refused with Vite's own checks of
     ...(process.platform === "linux" ? [{ localAddress: "127.0.0.2" }] : []),
   ];
   const [ada, ben, ...refused] = await Promise.all([{}, {}, ...strangers].map((options) => caller(origin, options)));
-  for (const garbage of [undefined, null, 1, { link: {} }, { link: "a", profile: 1, text: "{}" }, { link: "b", profile: "", text: {} }]) ada.send(garbage);
+  for (const garbage of [undefined, null, 1, { link: {} }, { link: "a", profile: 1, text: "{}" }, { link: "b", key: KEY, profile: "", text: {} }]) ada.send(garbage);
   assert.ok((await ada.ask("first")).value);
   assert.match((await ben.ask("second", "../ben")).error.message, /profile's name/);
   assert.equal((await ada.ask("third")).id, "third");
   for (const [index, one] of refused.entries()) assert.equal(await one.ask("fourth"), "refused", JSON.stringify(strangers[index]));
 });
+
+/** Passes bytes on unchanged, as `room.expose` and `ssh -R` do. At the friend's end it has Vite's port, so that nothing in a request betrays it. */
+async function friendsBrowser(t, port) {
+  const sockets = [];
+  const tunnel = net.createServer((near) => {
+    const far = net.connect(port, "127.0.0.1");
+    sockets.push(near.on("error", () => {}), far.on("error", () => {}));
+    near.pipe(far).pipe(near);
+  });
+  await once(tunnel.listen(0, "127.0.0.1"), "listening");
+  const other = await startBrowser(`MAP localhost:${port} 127.0.0.1:${tunnel.address().port}`);
+  t.after(() => other.close().then(() => [tunnel.close(), ...sockets.map((socket) => socket.destroy())]));
+  return { other, sockets };
+}
+
+for (const ws of [undefined, false]) {
+  test(`only the browser that has opened the printed link gets a sidecar, with ws: ${ws}`, LIMIT, async (t) => {
+    const printed = [];
+    const say = (line) => printed.push(stripVTControlCharacters(line));
+    const { vite, origin, nodeOf } = await start(t, { server: { ws }, customLogger: { ...createLogger("silent"), info: say, warn: say } });
+    const { port } = new URL(origin);
+    vite.printUrls();
+    const [link] = /http\S+/.exec(printed.find((line) => line.includes("Local")));
+    assert.deepEqual([link, vite.resolvedUrls.local], [`${origin}/?key=${KEY}`, [`${origin}/`]]);
+
+    const ada = await browser.newPage();
+    t.after(() => ada.close());
+    await ada.goto(`${link}?profile=ada#top`); // as people append it
+    const { id } = await nodeOf("ada");
+    assert.deepEqual([await idIn(ada), ada.url()], [id, `${origin}/?profile=ada#top`]);
+    const { cookies, origins } = await ada.context().storageState();
+    assert.deepEqual([cookies, origins.find((one) => one.origin === origin).localStorage], [[], [{ name: "kukuri-dev-key", value: KEY }]]);
+    await ada.goto(`${origin}/?key=of-the-app`);
+    assert.deepEqual([await idIn(ada), ada.url(), await ada.getByRole("alert").count()], [id, `${origin}/?key=of-the-app`, 0]);
+
+    const { other, sockets } = await friendsBrowser(t, port);
+    const [ben, seen] = [await other.newPage(), []];
+    ben.on("response", (response) => seen.push(response.text().catch(() => "")));
+    ben.on("websocket", (socket) => socket.on("framereceived", ({ payload }) => seen.push(payload)));
+    await ben.goto(`http://localhost:${port}/${ws === false ? "" : "strict.html"}?profile=ada`);
+    await assert.rejects(idIn(ben), /open the link with \?key= that Vite has printed/);
+    await ben.getByRole("alert").getByText("printed in its terminal").waitFor();
+    assert.ok(sockets.length > 0);
+    assert.doesNotMatch((await Promise.all(seen)).join(), new RegExp(`${KEY}|${id}`));
+    if (ws !== false) assert.ok(printed.some((line) => line.endsWith(`If it is yours, open http://localhost:${port}/?key=${KEY}`)));
+  });
+}
 
 test("calls fail once Vite has ended", LIMIT, async (t) => {
   const { vite, origin } = await start(t);

@@ -2,9 +2,13 @@
 import { execFileSync } from "node:child_process";
 import { chromium } from "playwright-core";
 
-export async function startBrowser() {
+/** For the links to Vite. It also keeps the plugin from saving a key among the user's data. */
+export const KEY = (process.env.KUKURI_DEV_KEY = "key-of-the-tests");
+
+/** `localhost` is the resolver's rule for that name. */
+export async function startBrowser(localhost = "EXCLUDE localhost") {
   const executablePath = execFileSync("which", [process.env.CHROMIUM ?? "chromium"], { encoding: "utf8" }).trim();
-  const args = ["--no-proxy-server", "--disable-gpu", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1"];
+  const args = ["--no-proxy-server", "--disable-gpu", `--host-resolver-rules=${localhost}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`];
   const browser = await chromium.launch({ executablePath, args });
   const context = await browser.newContext();
   context.setDefaultTimeout(90_000);

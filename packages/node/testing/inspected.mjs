@@ -13,6 +13,7 @@ export const OPTIONS = { app: "garden", ephemeral: true, command, env, config: {
 /** Gives the plugin what it needs of a server in middleware mode, so that these tests run without `npm ci`. */
 export async function startPlugin(options = {}) {
   const printed = [];
+  process.env.KUKURI_DEV_KEY ??= "key-of-the-tests";
   const plugin = kukuri({ ...OPTIONS, ...options });
   const config = { root: tmpdir(), logger: { info: (line) => printed.push(line) }, server: { ws: false, fs: { allow: [] } } };
   await plugin.configureServer({ config, middlewares: { use() {} } });

@@ -1,4 +1,4 @@
-/** Tells a development server's own pages on this computer from all others. Vite admits more, and its checks can be switched off. */
+/** Refuses other sites, computers and HTTP proxies, which Vite may admit. Only the key (key.mjs) stops a plain tunnel. */
 const NAMES = ["localhost", "127.0.0.1", "[::1]"];
 const ADDRESSES = ["127.0.0.1", "::ffff:127.0.0.1", "::1"];
 const PROXY_HEADER = /^(forwarded|via|x-forwarded-.*|x-real-ip)$/;

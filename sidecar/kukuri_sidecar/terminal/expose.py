@@ -20,8 +20,8 @@ NAME = "expose"  # of the protocol; the group's name also has the port
 LOOK_S = 0.25
 MAX_USES = 10_000  # what `topic.invite` takes
 VITE = (
-    "port {port} has a Vite server with the kukuri plugin, which would hand friends your sidecar and its "
-    "keys: expose a build instead, as with `vite preview`"
+    "port {port} has a Vite server with an old kukuri plugin, which would hand friends your sidecar and its "
+    "keys: upgrade kukuri-sidecar in that project, or expose a build, as with `vite preview`"
 )
 # Key: ``change`` in a ``topic.member`` event. Value: the words for it.
 _CHANGES = {"joined": "has connected", "left": "has left", "timed_out": "is cut off"}
@@ -37,7 +37,7 @@ class Service:
         self._address: local_service.Address | None = None
 
     def look(self, *, is_due: bool = False) -> None:
-        """Update ``kind``; with ``is_due``, ask any service again. Raises UnusableInput for our plugin."""
+        """Update ``kind``; with ``is_due``, ask any service again. Raises UnusableInput for old plugins."""
         if self.kind == "other" and not is_due:
             return  # A service such as sshd logs each look, and locks out whoever looks often.
         finder = self._finder
@@ -52,7 +52,7 @@ class Service:
         # Vite takes up a new plugin without a pause that we would notice.
         elif self._address != before or self.kind == "vite" or is_due:
             kind = local_service.kind_at(self._address)
-            if kind == "vite_with_plugin":
+            if kind == "vite_without_key":
                 raise UnusableInput(VITE.format(port=self.port))
             if kind == "other" and finder.find() is None:  # It has ended as we asked.
                 self.kind, self._address = "none", None

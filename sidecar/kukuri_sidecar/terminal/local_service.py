@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.wire.pasted import clean_address
 
-Kind = Literal["none", "other", "web", "vite", "vite_with_plugin"]
+Kind = Literal["none", "other", "web", "vite", "vite_without_key"]
 Address = tuple[str, int]
 
 CONNECT_S = 0.5  # Windows takes 2 s to report a closed port.
@@ -101,7 +101,7 @@ class Finder:
 
 
 def kind_at(address: Address) -> Kind:
-    """Ask a service over HTTP whether it is Vite, and has our plugin."""
+    """Ask a service over HTTP whether it is Vite, and has a plugin of ours that serves anybody."""
     is_tls, client = False, _get(address, b"/@vite/client", is_tls=False)
     # A server with TLS hangs up, or answers with an alert.
     if client is not None and client[:1] in (b"", b"\x15"):
@@ -113,9 +113,10 @@ def kind_at(address: Address) -> Kind:
         page = _get(address, moved[1], is_tls=is_tls) or b""  # to Vite's `base`
     if below := re.search(rb'"' + _PATH + rb'/@vite/client"', page):
         client += _get(address, below[1] + b"/@vite/client", is_tls=is_tls) or b""
-    # The plugin marks Vite's client. With `ws: false`, it names its bridge in the page.
-    if b"globalThis.__KUKURI_VITE__ =" in client or b'name="kukuri-bridge"' in page:
-        return "vite_with_plugin"
+    # The plugin marks Vite's client. A project's copy of it may be so old that it asks pages for no key.
+    is_keyless = b"globalThis.__KUKURI_VITE__ =" in client and b"kukuri-dev-key" not in client
+    if is_keyless or b'name="kukuri-bridge"' in page:
+        return "vite_without_key"
     return "vite" if b"function createHotContext" in client else "web"
 
 

@@ -1,5 +1,6 @@
 /** Two people use the page in a browser, with real sidecars that stay on this computer. */
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
 import { test } from "node:test";
@@ -30,6 +31,8 @@ const sees = (page, text) => page.getByText(text).first().waitFor();
 test("Ada invites Ben, and they talk", { timeout: 300_000 }, async (t) => {
   const browser = await startBrowser();
   t.after(() => browser.close());
+  const key = randomUUID();
+  process.env.KUKURI_DEV_KEY = key; // Only a page with this key gets a sidecar.
   const server = await createServer({
     mode: "test",
     logLevel: "warn",
@@ -43,7 +46,7 @@ test("Ada invites Ben, and they talk", { timeout: 300_000 }, async (t) => {
       const page = await browser.newPage();
       page.setDefaultTimeout(60_000);
       page.on("pageerror", (error) => errors.push(error));
-      await page.goto(`${server.resolvedUrls.local[0]}?profile=${profile}`);
+      await page.goto(`${server.resolvedUrls.local[0]}?key=${key}&profile=${profile}`);
       return page;
     }),
   );
