@@ -1,7 +1,6 @@
 """The trusted certificates of Linux, against TLS servers on loopback and beside truststore."""
 
 import ssl
-import subprocess
 import sys
 import threading
 from itertools import product
@@ -10,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 import truststore
 
+from kits.authority import Authority
 from kits.http_kit import head, scripted
 from kits.needs import require
 from kukuri_sidecar.errors import RelayUnavailable
@@ -22,23 +22,6 @@ pytestmark = [pytest.mark.anyio, pytest.mark.skipif(sys.platform != "linux", rea
 @pytest.fixture
 def anyio_backend():
     return "asyncio"
-
-
-class Authority:
-    """A CA, and a server's context with a certificate from it."""
-
-    def __init__(self, folder, name):
-        def openssl(line):
-            return subprocess.run(["openssl", *line.split()], cwd=folder, check=True, capture_output=True)
-
-        new = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
-        openssl(f"{new} -subj /CN={name} -keyout ca.key -out ca.pem")
-        leaf = "-subj /CN=localhost -addext subjectAltName=DNS:localhost -keyout leaf.key -out leaf.pem"
-        openssl(f"{new} -CA ca.pem -CAkey ca.key {leaf}")
-        self.pem = (folder / "ca.pem").read_text()
-        self.hashed_name = openssl("x509 -in ca.pem -noout -hash").stdout.decode().strip() + ".0"
-        self.server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self.server.load_cert_chain(folder / "leaf.pem", folder / "leaf.key")
 
 
 @pytest.fixture(scope="module")
@@ -57,6 +40,7 @@ def system(tmp_path, monkeypatch):
     monkeypatch.setenv("SSL_CERT_DIR", str(system.folder))
     bundles = [str(tmp_path / "absent"), str(system.bundle)]
     monkeypatch.setattr(trust, "BUNDLES", bundles)
+    monkeypatch.setattr(trust, "SYSTEM_FOLDER", str(tmp_path / "absent"))
     monkeypatch.setattr("truststore._openssl._CA_FILE_CANDIDATES", bundles)
     monkeypatch.setattr(trust, "monotonic", lambda: system.now)
     monkeypatch.setattr(http, "load_client", lambda _: system.context)
@@ -69,7 +53,6 @@ def system(tmp_path, monkeypatch):
         load = getattr(ssl.SSLContext, name)
         monkeypatch.setattr(ssl.SSLContext, name, counted)
 
-    count("set_default_verify_paths")
     count("load_verify_locations")
     return system
 
@@ -163,13 +146,13 @@ async def test_a_damaged_bundle_trusts_nobody_until_it_is_mended(system, authori
     assert await accepts(one)
 
 
-async def test_a_file_that_openssl_could_not_read_is_tried_again(system, authorities, monkeypatch):
-    install(system, "file", one := authorities[0])
-    with monkeypatch.context() as patch:
-        patch.setattr(ssl.SSLContext, "set_default_verify_paths", lambda _: None)
-        assert not await accepts(one)
-    system.now = RELOAD_PAUSE_S
-    assert await accepts(one)
+async def test_without_variables_the_systems_bundle_and_folder_count(system, authorities, monkeypatch):
+    monkeypatch.delenv("SSL_CERT_FILE")
+    monkeypatch.delenv("SSL_CERT_DIR")
+    monkeypatch.setattr(trust, "SYSTEM_FOLDER", str(system.folder))
+    for place, one in zip(("file", "folder", "bundle"), authorities, strict=True):
+        install(system, place, one)
+    assert [await accepts(one) for one in authorities] == [False, True, True]
 
 
 def test_a_connection_needs_a_name(system):
