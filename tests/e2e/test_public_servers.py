@@ -15,6 +15,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.net, needs_lab]
 QUIET = {"enable_dht": False, "enable_pkarr": False, "enable_local": False, "net": {"port_mapping": False}}
 UNGUARDED = {TEST_GUARD: "", "no_proxy": "*"}
 RESOLVER = PUBLIC_RESOLVERS[0]
+ABSENT = "d04ab232742bb4ab3a1368bd4615e4e6d0224ab71a016baf8520a332c9778737"
 
 
 async def test_the_guard_refuses_before_anything_is_sent() -> None:
@@ -54,6 +55,18 @@ async def test_without_internet_the_default_relays_are_tried_and_reported() -> N
             assert (info["relay_url"], info["online"]) == (None, "local_only")
 
 
+async def test_with_only_its_own_servers_a_node_asks_no_public_resolver() -> None:
+    own = {"relay": {"urls": []}, "dns": {"origins": ["iroh.test."], "timeout_ms": 100}}
+    with captured() as space:
+        async with sidecar(prefix=space.prefix) as host:
+            await host.call("initialize", api_version=1, ephemeral=True, config=QUIET | own)
+            with pytest.raises(RpcError) as caught:
+                await host.call("discovery.resolve", endpoint_id=ABSENT)
+            assert "dns_failure" in str(caught.value.details)
+            assert RESOLVER.host not in " ".join((await host.call("privacy.describe"))["observable"])
+        assert not {one.host for one in space.datagrams()} & {one.host for one in PUBLIC_RESOLVERS}
+
+
 @pytest.mark.long
 async def test_the_fallback_finds_a_peer_until_it_is_switched_off() -> None:
     """Our own server has the resolver's address in the namespace; the system's servers are out of reach."""
@@ -66,7 +79,9 @@ async def test_the_fallback_finds_a_peer_until_it_is_switched_off() -> None:
                 sidecar(prefix=space.prefix, env=UNGUARDED) as host,
             ):
                 await target.call("discovery.publish", sinks=["pkarr"])
-                await host.initialize(config=QUIET | {"dns": {"origins": ["iroh.test."]}})
+                await host.initialize(
+                    config=QUIET | {"dns": {"origins": ["iroh.test."], "public_fallback": True}}
+                )
                 found = await host.call("discovery.resolve", endpoint_id=target.endpoint_id)
                 assert HERE in [one["address"].partition(":")[0] for one in found["addresses"]]
                 await host.call("config.set", patch={"dns": {"public_fallback": False, "timeout_ms": 100}})

@@ -44,6 +44,23 @@ def test_who_uses_them(fields: dict[str, Any], has_relays: bool, has_resolvers: 
     assert bool(fallback_resolvers(config(**fields))) is has_resolvers
 
 
+OWN_SERVERS = {
+    "relay": {"urls": ["https://own.example"]},
+    "dht": {"bootstrap_nodes": ["own.example:6881"]},
+    "pkarr": {"relays": ["https://own.example/pkarr"]},
+    "dns": {"origins": ["own.example."]},
+}
+
+
+def test_an_app_with_only_its_own_servers_asks_no_public_resolver_unless_it_says_so() -> None:
+    assert not fallback_resolvers(config(**OWN_SERVERS))
+    assert fallback_resolvers(config(**OWN_SERVERS | {"dns": OWN_SERVERS["dns"] | {"public_fallback": True}}))
+    for default in OWN_SERVERS:
+        assert fallback_resolvers(config(**OWN_SERVERS | {default: {}})), default
+    unused = {"relay": {"mode": "disabled"}, "enable_dht": False, "enable_pkarr": False}
+    assert not fallback_resolvers(config(**unused, dns=OWN_SERVERS["dns"]))
+
+
 def test_only_our_own_relays_get_the_token() -> None:
     assert {relay_token(config(relay={"token": "t"}), url) for url in PUBLIC_RELAYS} == {None}
     mixed = config(relay={"token": "t", "urls": [RESPELLED, "https://own.example"]})

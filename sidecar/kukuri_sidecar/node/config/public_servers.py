@@ -43,7 +43,8 @@ def relay_token(config: Config, url: str) -> str | None:
 def fallback_resolvers(config: Config) -> tuple[SocketAddr, ...]:
     """Return the public DNS resolvers to try after all system resolvers fail, if ``config`` allows any."""
     dns = config.dns
-    is_wanted = dns.public_fallback and config.enable_dns and dns.origins and not dns.servers
+    is_allowed = _uses_default_servers(config) if dns.public_fallback is None else dns.public_fallback
+    is_wanted = is_allowed and config.enable_dns and dns.origins and not dns.servers
     return (
         PUBLIC_RESOLVERS if is_wanted and config.relay.mode != "only" and not is_on_loopback(config) else ()
     )
@@ -73,7 +74,7 @@ def check_test_guard(config: Config) -> None:
     if not os.environ.get(TEST_GUARD):
         return
     for field, is_public, remedy in (
-        ("relay.urls", any(is_among(url, PUBLIC_RELAYS) for url in home_relays(config)), "[]"),
+        ("relay.urls", _uses_public_relay(config), "[]"),
         ("dns.public_fallback", bool(fallback_resolvers(config)), "false"),
         ("dht.bootstrap_nodes", _uses_public_dht(config), "[]"),
         ("pkarr.relays", _uses_public_pkarr(config), "[]"),
@@ -82,6 +83,15 @@ def check_test_guard(config: Config) -> None:
         if is_public:
             message = f"{field}: {TEST_GUARD} forbids public servers; set the field to {remedy}"
             raise InvalidConfig(message, field=field, index=None)
+
+
+def _uses_default_servers(config: Config) -> bool:
+    kinds = _uses_public_relay, _uses_public_dht, _uses_public_pkarr, _uses_public_origin
+    return any(uses(config) for uses in kinds)
+
+
+def _uses_public_relay(config: Config) -> bool:
+    return any(is_among(url, PUBLIC_RELAYS) for url in home_relays(config))
 
 
 def _uses_public_dht(config: Config) -> bool:
