@@ -857,8 +857,8 @@ export interface DnsConfig {
   origins?: Array<string>;
   /** DNS servers to ask, as `ip:port`. Empty: those of the operating system. Default: []. */
   servers?: Array<string>;
-  /** Ask the public resolvers of Cloudflare and Google for endpoints and host names when every DNS server of the operating system has failed. Not used with `dns.servers`, in relay mode `only`, on loopback, or while the search by DNS is off. Default: true. */
-  public_fallback?: boolean;
+  /** Ask the public resolvers of Cloudflare and Google for endpoints and host names when every DNS server of the operating system has failed. null: only while a default relay, DHT bootstrap node, pkarr relay or DNS origin is in use. Never used with `dns.servers`, in relay mode `only`, on loopback, or while the search by DNS is off. Default: null. */
+  public_fallback?: boolean | null;
   /** Time limit of one DNS query, in milliseconds. Unless it is set, it grows on a slow line. Default: 3000. */
   timeout_ms?: number;
 }
@@ -1335,6 +1335,8 @@ export interface GroupSendPrivateParams {
   person: string;
   /** The message, in standard base64 with padding. */
   payload_b64: string;
+  /** true: the message may name files that were added without `for_person`, and that all members can therefore fetch. Otherwise such a ticket fails with `invalid_params`. Default: false. */
+  shared_files?: boolean;
 }
 
 /** Result of `group.send_private`: that of `topic.publish`, with warnings. */
@@ -1351,11 +1353,9 @@ export interface GroupSendPrivateResult {
   author_seq: number | null;
   /** Likewise, the signed Unix time in milliseconds. */
   author_time_ms: number | null;
-  /** A warning: a public message has the ticket of a private file, or a private edit names a public file. */
-  note?: string;
   /** With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome. */
   expires_in_ms?: number;
-  /** In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet. */
+  /** In English: with `shared_files`, that the message names such a file. */
   warnings: Array<string>;
 }
 
@@ -3465,8 +3465,6 @@ export interface TopicPublishResult {
   author_seq: number | null;
   /** Likewise, the signed Unix time in milliseconds. */
   author_time_ms: number | null;
-  /** A warning: a public message has the ticket of a private file, or a private edit names a public file. */
-  note?: string;
   /** With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome. */
   expires_in_ms?: number;
 }

@@ -805,8 +805,8 @@ class DnsConfig(TypedDict, total=False):
     """Domains in which endpoint ids are looked up; the default is the public server of iroh."""
     servers: list[str]
     """DNS servers to ask, as `ip:port`. Empty: those of the operating system."""
-    public_fallback: bool
-    """Ask the public resolvers of Cloudflare and Google for endpoints and host names when every DNS server of the operating system has failed. Not used with `dns.servers`, in relay mode `only`, on loopback, or while the search by DNS is off."""
+    public_fallback: bool | None
+    """Ask the public resolvers of Cloudflare and Google for endpoints and host names when every DNS server of the operating system has failed. null: only while a default relay, DHT bootstrap node, pkarr relay or DNS origin is in use. Never used with `dns.servers`, in relay mode `only`, on loopback, or while the search by DNS is off."""
     timeout_ms: int
     """Time limit of one DNS query, in milliseconds. Unless it is set, it grows on a slow line."""
 
@@ -1236,6 +1236,8 @@ class GroupSendPrivateParams(TypedDict, total=False):
     """The receiver: a `person` of `group.members`, or our own."""
     payload_b64: Required[str]
     """The message, in standard base64 with padding."""
+    shared_files: bool
+    """true: the message may name files that were added without `for_person`, and that all members can therefore fetch. Otherwise such a ticket fails with `invalid_params`."""
 
 class GroupSendPrivateResult(TypedDict, total=False):
     """Result of `group.send_private`: that of `topic.publish`, with warnings."""
@@ -1251,12 +1253,10 @@ class GroupSendPrivateResult(TypedDict, total=False):
     """Likewise, the message's number in that session."""
     author_time_ms: Required[int | None]
     """Likewise, the signed Unix time in milliseconds."""
-    note: str
-    """A warning: a public message has the ticket of a private file, or a private edit names a public file."""
     expires_in_ms: int
     """With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome."""
     warnings: Required[list[str]]
-    """In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet."""
+    """In English: with `shared_files`, that the message names such a file."""
 
 class GroupSetAdminsOnlyParams(TypedDict, total=False):
     """Params of `group.set_admins_only`."""
@@ -3214,8 +3214,6 @@ class TopicPublishResult(TypedDict, total=False):
     """Likewise, the message's number in that session."""
     author_time_ms: Required[int | None]
     """Likewise, the signed Unix time in milliseconds."""
-    note: str
-    """A warning: a public message has the ticket of a private file, or a private edit names a public file."""
     expires_in_ms: int
     """With `with_expiry`, for a `queued` message that no history has: it is dropped unless a neighbour comes within this time. `topic.published` tells the outcome."""
 

@@ -625,8 +625,11 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
     data: Written<Data, DataIn>,
     options?: { keep?: boolean },
   ): Promise<{ id: string; state: "accepted" | "queued" } | { id: null; state: "alone" }>;
-  /** Sends a stored message that only this person and yours can read, with `withPerson`. It needs a group. `warnings` are in English. */
-  sendPrivate(person: string, data: Written<Data, DataIn>): Promise<{ id: string; state: "accepted" | "queued"; warnings: string[] }>;
+  /**
+   * Sends a stored message that only this person and yours can read, with `withPerson`. It needs a group. `warnings` are in English.
+   * A file from `share` or `add` is open to all members, so naming one needs `sharedFiles: true`.
+   */
+  sendPrivate(person: string, data: Written<Data, DataIn>, options?: { sharedFiles?: boolean }): Promise<{ id: string; state: "accepted" | "queued"; warnings: string[] }>;
   /** Changes top-level fields of a stored message of yours. Read with `folded` to see the result. `id` is that of the edit. */
   edit(id: string, fields: Partial<Written<Data, DataIn>>): Promise<{ id: string; state: "accepted" | "queued" }>;
   /** Reacts to a stored message, or with `false` takes that back. Repeating a call does no harm. */

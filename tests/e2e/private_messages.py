@@ -12,8 +12,8 @@ async def person(host, topic):
     return (await host.call("group.members", topic_id=topic))["person"]
 
 
-async def whisper(host, topic, to, text):
-    return await host.call("group.send_private", topic_id=topic, person=to, payload_b64=b64(text))
+async def whisper(host, topic, to, text, **options):
+    return await host.call("group.send_private", topic_id=topic, person=to, payload_b64=b64(text), **options)
 
 
 async def has_private(host, topic, *wanted, with_person=True):

@@ -131,9 +131,8 @@ async def test_mistakes_are_refused_and_add_nothing_in_the_clear(tmp_path):
             ("mode_mismatch", {"ticket": ticket, "topic_id": open_to_all}),
         ):
             await refused(ada, kind, "blob.get", **params)
-        (warning,) = (await whisper(ada, topic, me, naming([ticket, await add(ada, topic, b"all")])))[
-            "warnings"
-        ]
+        both = naming([ticket, await add(ada, topic, b"all")])
+        (warning,) = (await whisper(ada, topic, me, both, shared_files=True))["warnings"]
         assert "sharePrivate" in warning
 
 

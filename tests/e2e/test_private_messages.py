@@ -154,7 +154,7 @@ async def test_its_file_is_named_on_both_sides_until_it_is_retracted():
         await ada.join(topic, free_files=True)
         to_ben = (await bring(ada, topic, ben, free_files=True))["person"]
         file = await share(ada, topic, picture())
-        sent = await whisper(ada, topic, to_ben, naming(file))
+        sent = await whisper(ada, topic, to_ben, naming(file), shared_files=True)
         assert ["not private" in one for one in sent["warnings"]] == [True]
         await stores(ben, topic, 2)
         await fetch(ben, topic, file)
@@ -175,7 +175,7 @@ async def test_only_the_sender_names_its_file_to_a_keeper(tmp_path):
     ):
         topic, content = await create(ada), picture()
         to_ben = (await bring(ada, topic, ben, mirror={}))["person"]
-        await whisper(ada, topic, to_ben, naming(file := await add(ada, topic, content)))
+        await whisper(ada, topic, to_ben, naming(file := await add(ada, topic, content)), shared_files=True)
         await stores(ben, topic, 1)
         invitation = await invite(ada, topic, role="keeper")
         await cached(ben, public := await share(ada, topic, picture()))

@@ -63,7 +63,7 @@ def test_private_and_ordinary_messages_never_mix(options, tmp_path, caplog):
         assert "whisper" not in repr(invalid.get(timeout=DEADLINE_S))
         restart(one, ada)
         loops.append(ada.messages(with_person=True))
-        sent = ada.send_private(ben.person, {"n": 3, "file": ada.add(b"file")})
+        sent = ada.send_private(ben.person, {"n": 3, "file": ada.add(b"file")}, shared_files=True)
         assert sent.warnings[0] in caplog.text
         while marks.get(timeout=DEADLINE_S).state != "acked":
             pass

@@ -103,6 +103,12 @@ def test_a_private_file_is_stored_encrypted(open_node):
     file = room.share_private(room.person, b"secret")
     assert file["hash"] != room.add(b"secret")["hash"]
     assert room.fetch(file).path.read_bytes() == b"secret"
+    with pytest.raises(RpcError, match="send_private"):
+        room.send({"file": file})
+    for_all = {"file": room.add(b"secret")}
+    with pytest.raises(RpcError, match="share_private"):
+        room.send_private(room.person, for_all)
+    room.send_private(room.person, for_all, shared_files=True)
 
 
 def test_files_are_shared_and_fetched(pair, tmp_path):

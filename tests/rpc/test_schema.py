@@ -118,7 +118,7 @@ def test_every_field_of_a_result_is_always_there() -> None:
     for name, shape in DOCUMENT["components"]["schemas"].items():
         if name.endswith("Result"):
             absent = set(shape["properties"]) - set(shape.get("required", []))
-            if name in ("TopicLeaveResult", "TopicPublishResult", "GroupSendPrivateResult", "StateSetResult"):
+            if name in ("TopicLeaveResult", "StateSetResult"):
                 absent.remove("note")  # Without a warning these stay exactly as they were released.
             # Released hosts pass the whole result of `topic.invite` to `topic.join`.
             assert absent == ONLY_IF_ASKED.get(name, set())

@@ -1,7 +1,6 @@
 """Edits and reactions of people who have several devices, or who come and go."""
 
 from asyncio import sleep
-from base64 import b64encode
 
 import pytest
 
@@ -123,17 +122,3 @@ async def test_two_spellings_are_one_reaction_which_a_returning_member_can_take_
     (left,) = await listed(ada, where={"kind": "reaction", "target": post})
     await ada.call("topic.retract", message_id=left["message_id"])
     assert await reactions(ada) == []
-
-
-@in_town
-async def test_a_ticket_in_the_wrong_kind_of_message_causes_a_warning(town):
-    ada = await founder(town)
-    posts = [await send(ada, {}), await send(ada, {}, person=ada.who)]
-    for is_private in (False, True):
-        lock = {"for_person": ada.who} if is_private else {}
-        ticket = (await ada.call("blob.add", data_b64="e30=", **lock))["ticket"]
-        assert ["note" in await edit(ada, one, file=ticket) for one in posts] == [is_private, not is_private]
-        payload = b64encode(f"It is private. {ticket}".encode()).decode()
-        assert (
-            "note" in await ada.call("topic.publish", payload_b64=payload, if_isolated="queue")
-        ) == is_private

@@ -180,7 +180,7 @@ async def test_a_backup_warns_of_named_files_until_they_are_fetched(town, tmp_pa
     tickets = [(await ben.call("blob.add", data_b64=one * 4))["ticket"] for one in "ABCD"]
     for _ in range(2):
         await send(ben, tickets[0])
-    await send(ben, tickets[1], person=ada.who)
+    await send(ben, tickets[1], person=ada.who, shared_files=True)
     await ben.call("topic.retract", message_id=await send(ben, tickets[3]))
     for ticket in tickets[3], tickets[2]:
         await put(ben, value=b64encode(ticket.encode()).decode())

@@ -171,7 +171,7 @@ test("private and ordinary messages never mix", LIMIT, async (t) => {
 
   const warned = t.mock.method(process, "emitWarning", () => {});
   const later = ben.messages(withAda);
-  const { warnings } = await ben.sendPrivate(ada.person, { n: 5, file: await ben.add(new Uint8Array(3)) });
+  const { warnings } = await ben.sendPrivate(ada.person, { n: 5, file: await ben.add(new Uint8Array(3)) }, { sharedFiles: true });
   assert.deepEqual([warnings.length, warned.mock.calls[0].arguments[0], await next(later)], [1, warnings[0], 5]);
 });
 

@@ -102,6 +102,11 @@ test("a private file is stored encrypted", LIMIT, async (t) => {
   const file = await room.sharePrivate(room.person, bytes);
   assert.notEqual(file.hash, (await room.add(bytes)).hash);
   assert.deepEqual(await readFile((await room.fetch(file)).path), bytes);
+  await assert.rejects(room.send({ file }), { kind: "invalid_params", message: /sendPrivate/ });
+  await assert.rejects(room.state.set("cover", file), { kind: "invalid_params", message: /sendPrivate/ });
+  const forAll = { file: await room.add(bytes) };
+  await assert.rejects(room.sendPrivate(room.person, forAll), { kind: "invalid_params", message: /sharePrivate/ });
+  await room.sendPrivate(room.person, forAll, { sharedFiles: true });
 });
 
 test("stored messages whose events were lost come all the same, once and in order", LIMIT, async (t) => {

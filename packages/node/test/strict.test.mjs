@@ -55,7 +55,7 @@ for (const [where, node] of Object.entries(NODES)) {
       ["timeoutMs", (wrong) => node.call("ping", {}, wrong)],
       ["password", (wrong) => node.backup(join(folder, "backup"), wrong)],
       ["keep", (wrong) => room.send("x", wrong)],
-      ["none", (wrong) => room.sendPrivate(room.person, "x", wrong)],
+      ["sharedFiles", (wrong) => room.sendPrivate(room.person, "x", wrong)],
       ["upTo", (wrong) => room.markRead("", wrong)],
       ["signal", (wrong) => room.unread("", wrong)],
       ["timeoutMs", (wrong) => room.request(node.id, "ask", null, wrong)],

@@ -86,9 +86,12 @@ class Room(RoomBase):
         """
         return self._node._run(self._state.send(data, keep, to))
 
-    def send_private(self, person: str, data: object) -> SentPrivate:
-        """Send a stored message that only this person of the group and yours can read, by ``with_person``."""
-        return self._node._run(self._state.send_private(person, data))
+    def send_private(self, person: str, data: object, *, shared_files: bool = False) -> SentPrivate:
+        """Send a stored message that only this person of the group and yours can read, by ``with_person``.
+
+        A file from ``share`` or ``add`` is open to all members, so naming one needs ``shared_files=True``.
+        """
+        return self._node._run(self._state.send_private(person, data, shared_files=shared_files))
 
     def edit(self, message_id: str, fields: Mapping[str, Any]) -> Sent:
         """Change top-level fields of a stored message of yours. Read with ``folded`` to see the result."""

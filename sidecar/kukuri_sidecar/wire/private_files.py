@@ -15,6 +15,7 @@ PIECE_BYTES = 64 << 10
 
 _HEAD = rf"{re.escape(PREFIX)}([0-9a-f]{{64}})([0-9a-f]{{64}})\."
 _TICKET = re.compile(rf"{_HEAD}(blob[a-z2-7]{{1,{MAX_TICKET_CHARS}}})".encode())
+_KEYED = re.compile(f"{_HEAD}blob".encode())
 
 
 class Lock(NamedTuple):
@@ -36,6 +37,11 @@ def split_ticket(text: str) -> tuple[Lock | None, str]:
     if (head := re.match(_HEAD, text)) is None:
         raise DecodeError("blob_ticket", len(PREFIX), "cut short or altered: copy all of it")
     return Lock(bytes.fromhex(head[1]), bytes.fromhex(head[2])), text[head.end() :]
+
+
+def has_key(payload: bytes) -> bool:
+    """Return whether a payload has the key of a private file, even in a ticket whose end is cut off."""
+    return _KEYED.search(payload) is not None
 
 
 def private_names_in(payload: bytes) -> frozenset[bytes]:

@@ -85,9 +85,12 @@ class AsyncRoom(RoomBase):
         """
         return await self._node._run(self._state.send(data, keep, to))
 
-    async def send_private(self, person: str, data: object) -> SentPrivate:
-        """Send a stored message that only this person of the group and yours can read, by ``with_person``."""
-        return await self._node._run(self._state.send_private(person, data))
+    async def send_private(self, person: str, data: object, *, shared_files: bool = False) -> SentPrivate:
+        """Send a stored message that only this person of the group and yours can read, by ``with_person``.
+
+        A file from ``share`` or ``add`` is open to all members, so naming one needs ``shared_files=True``.
+        """
+        return await self._node._run(self._state.send_private(person, data, shared_files=shared_files))
 
     async def edit(self, message_id: str, fields: Mapping[str, Any]) -> Sent:
         """Change top-level fields of a stored message of yours. Read with ``folded`` to see the result."""

@@ -30,6 +30,13 @@ class GroupSendPrivateParams(GroupParams):
 
     person: Annotated[IdText, Meta(description="The receiver: a `person` of `group.members`, or our own.")]
     payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
+    shared_files: Annotated[
+        bool,
+        Meta(
+            description="true: the message may name files that were added without `for_person`, and that all "
+            "members can therefore fetch. Otherwise such a ticket fails with `invalid_params`."
+        ),
+    ] = False
 
 
 class GroupSendPrivateResult(TopicPublishResult, kw_only=True):
@@ -37,10 +44,7 @@ class GroupSendPrivateResult(TopicPublishResult, kw_only=True):
 
     warnings: Annotated[
         list[str],
-        Meta(
-            description="In English: the message names a file that was added without `for_person`, or a "
-            "device of the receiver is known to run a version that cannot show it yet."
-        ),
+        Meta(description="In English: with `shared_files`, that the message names such a file."),
     ]
 
 
@@ -73,7 +77,14 @@ def group_send_private(
 
     node, topic_id = call.server.node, read_topic_id(params.topic_id, "topic_id")
     person = bytes(read_topic_id(params.person, "person"))
-    outcome, warnings = send_private(node.groups, topic_id, person, params.payload_b64)
+    outcome, warnings = send_private(
+        node.groups,
+        topic_id,
+        person,
+        params.payload_b64,
+        path="payload_b64",
+        shared_files=params.shared_files,
+    )
     answer = answer_publish(outcome)
     if isinstance(answer, TopicPublishResult):
         return GroupSendPrivateResult(**asdict(answer), warnings=warnings)

@@ -20,7 +20,7 @@ from kukuri_sidecar.common_types import (
 )
 from kukuri_sidecar.errors import ModeMismatch, UnknownTopic
 from kukuri_sidecar.rpc.call import Call
-from kukuri_sidecar.rpc.methods.values import invalid, page_of, read_topic_id
+from kukuri_sidecar.rpc.methods.values import invalid, page_of, read_topic_id, refuse_file_key
 from kukuri_sidecar.rpc.registry import rpc
 
 
@@ -43,6 +43,7 @@ class PresenceParams(Params):
         if len(state) > MAX_STATE_BYTES:
             reason = f"{len(state)} bytes as JSON, at most {MAX_STATE_BYTES}: send larger data as messages"
             raise invalid("presence.state", reason)
+        refuse_file_key(state, "presence.state")
         return state
 
 
