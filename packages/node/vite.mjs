@@ -29,7 +29,7 @@ export function kukuri(given) {
     name: "kukuri",
     apply: "serve",
     api: { node: (profile = "default") => servers[0].profiles.open(profile), inspector: () => servers[0].inspector?.url },
-    transform: (code, id) => exposeSocket(code, id, servers[0].key, servers[0].bridge.url),
+    transform: (code, id) => (servers[0] ? exposeSocket(code, id, servers[0].key, servers[0].bridge.url) : null),
     /** @param {any} server */
     async configureServer(server) {
       const profiles = new Profiles(options, server.config);

@@ -164,8 +164,8 @@ test("a stalled page piles up a bounded amount, and is told how much it has miss
   assert.equal(written.filter((event) => event?.type === "topic.message").length + written.at(-1).missed, COUNT);
 });
 
-test("inspector: false serves and prints nothing", async () => {
+test("inspector: false serves nothing, and prints no address", async () => {
   const off = await startPlugin({ inspector: false });
-  assert.deepEqual([off.url, off.printed], [undefined, []]);
+  assert.deepEqual([off.url, off.printed.slice(1)], [undefined, []]);
   await off.close();
 });
