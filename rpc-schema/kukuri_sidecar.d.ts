@@ -559,7 +559,7 @@ export interface CancelParams {
 /** Result of one of the checks that `diagnostics.run` performs. */
 export interface CheckResult {
   /** The check. */
-  id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
+  id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.direct" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
   /** `ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it. */
   status: "fail" | "ok" | "skipped" | "warn";
   /** What was observed, as English text. It contains no addresses, ids or paths, except for the topic ids of `topic.same_id`. */
@@ -784,7 +784,7 @@ export interface DiagnosticsResultEvent {
   /** `id` of the `diagnostics.run` request. */
   request_id: string | number | null;
   /** The check. */
-  id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
+  id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.direct" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
   /** `ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it. */
   status: "fail" | "ok" | "skipped" | "warn";
   /** What was observed, as English text. */
@@ -798,7 +798,7 @@ export interface DiagnosticsResultEvent {
 /** Params of `diagnostics.run`. */
 export interface DiagnosticsRunParams {
   /** The checks to run; null: all. Default: null. */
-  checks?: Array<"bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound"> | null;
+  checks?: Array<"bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.direct" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound"> | null;
   /** Time limit in milliseconds. Checks that are not finished by then are judged by what is known so far. null: 10,000, or longer on a slow line. Default: null. */
   timeout_ms?: number | null;
   /** true: also return a text report that can be shared safely, for instance in a bug report. Default: false. */
@@ -1957,6 +1957,8 @@ export interface PeerInfo {
   origins: Array<"bootstrap" | "dht" | "dns" | "gossip" | "inbound" | "local" | "pkarr" | "provider" | "rendezvous" | "ticket">;
   /** `direct`: packets go straight to the peer. `relay`: they go through a relay. null: not connected. */
   path: "direct" | "relay" | null;
+  /** Why no direct path is sought. `stranger`: this node keeps its address from the peer. `peer_declines`: the peer keeps its address from us. To change that, join a topic together, or on that side call `peer.connect` or set `relay.direct_with` to `anybody`. */
+  relay_reason: "peer_declines" | "stranger" | null;
   /** Address of the peer, as `host:port`; null if it is not connected or reached through a relay. */
   address: string | null;
   /** Smoothed round-trip time in milliseconds; null: not connected or not measured yet. */
@@ -2351,6 +2353,8 @@ export interface RelayConfig {
   urls?: Array<string>;
   /** Access token for your relays, if they require one; never sent to the public ones. Default: null. */
   token?: string | null;
+  /** Who may learn this node's public IP address, and so get a direct path. `known`: the peers of its topics, those that the host has named, and users of a ticket or a listener for everybody; the others are served through the relay. `anybody`: whoever knows the endpoint id. Without a relay, it is always anybody. Default: "known". */
+  direct_with?: "anybody" | "known";
   /** In mode `only`, also call the relays that peers name. A peer who runs such a relay then learns your IP address. false: call only `urls`, the relays of `keepers`, `former_keepers` and `bootstrap_peers`, and any relay through `net.proxy_url`. Default: false. */
   allow_foreign?: boolean;
 }
@@ -3232,7 +3236,7 @@ export interface TopicJoinParams {
   ask_anyway?: boolean;
   /** true: use the invitation although this device was restored with a key that the group has removed, which lets the old computer in too. false: fail with `device_key_shared`. Default: false. */
   same_device?: boolean;
-  /** The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check. Default: null. */
+  /** The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check, but a name alone fails if the profile has a private topic or a group of that name, and not the public one. Default: null. */
   access?: "keeper" | "private" | "public" | null;
   /** Also open a cursor as `topic.follow` does, before the first message can arrive. Default: null. */
   follow?: FollowParams | null;

@@ -527,7 +527,7 @@ class CancelParams(TypedDict, total=False):
 
 class CheckResult(TypedDict, total=False):
     """Result of one of the checks that `diagnostics.run` performs."""
-    id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
+    id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.direct", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
     """The check."""
     status: Required[Literal["fail", "ok", "skipped", "warn"]]
     """`ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it."""
@@ -738,7 +738,7 @@ class DiagnosticsResultEvent(EventHeader, total=False):
     type: Required[Literal["diagnostics.result"]]
     request_id: Required[str | int | None]
     """`id` of the `diagnostics.run` request."""
-    id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
+    id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.direct", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
     """The check."""
     status: Required[Literal["fail", "ok", "skipped", "warn"]]
     """`ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it."""
@@ -751,7 +751,7 @@ class DiagnosticsResultEvent(EventHeader, total=False):
 
 class DiagnosticsRunParams(TypedDict, total=False):
     """Params of `diagnostics.run`."""
-    checks: list[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]] | None
+    checks: list[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.direct", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]] | None
     """The checks to run; null: all."""
     timeout_ms: int | None
     """Time limit in milliseconds. Checks that are not finished by then are judged by what is known so far. null: 10,000, or longer on a slow line."""
@@ -1809,6 +1809,8 @@ class PeerInfo(TypedDict, total=False):
     """How this node learnt of the peer: `bootstrap` (configuration or `topic.join`), `ticket` (`peer.connect`), `inbound` (it connected to this node), `gossip` (other members of a topic), `rendezvous` (search for members of a topic), or the discovery source `dns`, `dht`, `pkarr`, `local` or `provider`."""
     path: Required[Literal["direct", "relay"] | None]
     """`direct`: packets go straight to the peer. `relay`: they go through a relay. null: not connected."""
+    relay_reason: Required[Literal["peer_declines", "stranger"] | None]
+    """Why no direct path is sought. `stranger`: this node keeps its address from the peer. `peer_declines`: the peer keeps its address from us. To change that, join a topic together, or on that side call `peer.connect` or set `relay.direct_with` to `anybody`."""
     address: Required[str | None]
     """Address of the peer, as `host:port`; null if it is not connected or reached through a relay."""
     rtt_ms: Required[int | None]
@@ -2171,6 +2173,8 @@ class RelayConfig(TypedDict, total=False):
     """URLs of your relays. The node chooses the nearest one, through which others can reach it. Relays of other peers need not be listed. Empty: none. The default is the public relays of iroh, which are shared, rate-limited and without guarantee; a node that is bound only to loopback skips them."""
     token: str | None
     """Access token for your relays, if they require one; never sent to the public ones."""
+    direct_with: Literal["anybody", "known"]
+    """Who may learn this node's public IP address, and so get a direct path. `known`: the peers of its topics, those that the host has named, and users of a ticket or a listener for everybody; the others are served through the relay. `anybody`: whoever knows the endpoint id. Without a relay, it is always anybody."""
     allow_foreign: bool
     """In mode `only`, also call the relays that peers name. A peer who runs such a relay then learns your IP address. false: call only `urls`, the relays of `keepers`, `former_keepers` and `bootstrap_peers`, and any relay through `net.proxy_url`."""
 

@@ -17,7 +17,7 @@ await withApp({ name, onlyKeys, viewport: onlyKeys ? WIDE : NARROW }, async ({ o
   // The link comes with its warnings.
   await ada.open("Admin");
   await ada.press("Get a public link");
-  await ada.sees("can find the members' IP addresses");
+  await ada.sees("can disturb others who join");
   const link = await ada.field("Public link").inputValue();
   await ada.check("link");
   await ada.open("Messages");

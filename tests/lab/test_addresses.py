@@ -3,6 +3,7 @@
 import socket
 from collections import Counter
 from contextlib import AsyncExitStack
+from ipaddress import ip_address
 
 import anyio
 import pytest
@@ -18,7 +19,7 @@ from peers.sidecar import node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.net, needs_lab]
 ALL_PROTOCOLS = socket.htons(3)
-WATCH_S = 3.0  # The default mode shows the address sooner. The test in the town watches for minutes.
+WATCH_S = 3.0  # `anybody` shows the address sooner. The test in the town watches for minutes.
 
 
 @pytest.fixture
@@ -27,18 +28,28 @@ def anyio_backend():
 
 
 async def count_packets(host, counts):
-    """Count the IPv4 packets that a host sends or gets, by each of their two addresses."""
+    """Count the packets that a host sends or gets, by their source address."""
     with inside(host.name):
         card = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK, ALL_PROTOCOLS)
     with card:
         while True:
             await anyio.wait_readable(card)
-            if (packet := card.recv(20))[0] >> 4 == 4:
-                counts.update(map(socket.inet_ntoa, (packet[12:16], packet[16:20])))
+            packet = card.recv(40)
+            counts[str(ip_address(packet[12:16] if packet[0] >> 4 == 4 else packet[8:24]))] += 1
 
 
-@pytest.mark.parametrize("mode", ["fallback", "only"])
-async def test_only_the_relay_mode_hides_a_move_from_the_removed(tmp_path, mode):
+def with_public_ipv6(host):
+    host.ip(f"addr add {public_ipv6(host)}/64 dev eth0 nodad", f"addr del {host.address_v6}/64 dev eth0")
+    return host
+
+
+def public_ipv6(host):
+    return f"2a01:201::{host.number:x}:1"
+
+
+@pytest.mark.parametrize("direct_with", ["known", "anybody"])
+@pytest.mark.parametrize("family", ["IPv4", "IPv6"])
+async def test_a_removed_member_gets_no_packet_after_a_move(tmp_path, family, direct_with):
     counts = Counter()
     async with AsyncExitStack() as stack:
         net, config = await stack.enter_async_context(internet(rtt_s=0.01, nodes=20))
@@ -48,8 +59,12 @@ async def test_only_the_relay_mode_hides_a_move_from_the_removed(tmp_path, mode)
         )
         config |= {"pkarr": {"relays": [f"http://{records.address}/"]}}
         config |= {"enable_dht": True, "enable_pkarr": True, "net": {"port_mapping": False}}
-        # Eve's router lets every sender in, so that her card sees what comes to her ports.
-        old_home, new_home, den = net.host(nat="home"), net.host(nat="home"), net.host(nat="cone")
+        if family == "IPv4":  # Eve's router lets every sender in, so that her card sees what comes.
+            old_home, new_home, den = net.host(nat="home"), net.host(nat="home"), net.host(nat="cone")
+            ada_config = config
+        else:
+            old_home, new_home, den = (with_public_ipv6(net.host()) for _ in range(3))
+            ada_config = config | {"net": config["net"] | {"bind_v4": None}}
         net.multicast(False)
         ben = await stack.enter_async_context(node(prefix=net.host(nat="home").prefix, config=config))
         eve = await stack.enter_async_context(node(prefix=den.prefix, config=config))
@@ -58,30 +73,28 @@ async def test_only_the_relay_mode_hides_a_move_from_the_removed(tmp_path, mode)
         tasks.start_soon(count_packets, den, counts)
 
         async def has_seen(home):
-            return counts[home.public] > 0
+            return counts[home.public if family == "IPv4" else public_ipv6(home)] > 0
 
         async def has_relay(host):
             return bool((await host.call("node.ticket", include="relay"))["ticket"])
 
-        async with node(prefix=old_home.prefix, config=config, data_dir=str(tmp_path)) as ada:
+        async with node(prefix=old_home.prefix, config=ada_config, data_dir=str(tmp_path)) as ada:
             await until(lambda: has_relay(ada), "her relay")
             topic = await create(ada)
             await bring(ada, topic, ben)
             await bring(ada, topic, eve)
             await until(lambda: has_seen(old_home), "packets between the homes")
-            removal = await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
-            assert "address_stays_visible" in [one["code"] for one in removal["notes"]]
-            patch = {"relay": {"mode": mode}, "rendezvous": {"pkarr": True}}
-            await ada.call("config.set", patch=patch, persist=True)
+            await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
+            await ada.call("config.set", patch={"relay": {"direct_with": direct_with}}, persist=True)
 
-        async with node(prefix=new_home.prefix, config=config, data_dir=str(tmp_path)) as ada:
+        async with node(prefix=new_home.prefix, config=ada_config, data_dir=str(tmp_path)) as ada:
             await until(lambda: has_relay(ada), "her relay")
             await eve.call("peer.connect", peer=ada.endpoint_id)
             await say(ada, topic, b"I have moved")
             await reads(ben, topic, b"I have moved")
-            if mode == "only":
+            if direct_with == "known":
                 await anyio.sleep(WATCH_S)
-                assert counts[new_home.public] == 0
+                assert not await has_seen(new_home)
             else:
                 await until(lambda: has_seen(new_home), "packets between the homes")
 

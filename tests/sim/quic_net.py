@@ -134,6 +134,8 @@ class SimConnection:
         lost = ConnectionLost(code, reason, by_peer=True, kind=LossKind.CLOSED)
         self.net.later(self, lambda: self.twin.end(lost))
 
+    abandon = close
+
     def end(self, lost: ConnectionLost) -> None:
         if not self.is_closed:
             self.is_closed = True

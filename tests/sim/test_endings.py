@@ -171,8 +171,7 @@ async def test_a_removal_in_a_paused_group_warns_until_a_member_has_heard(town):
     await ada.call("topic.join", topic_id=topic)
     await sleep(10)
     await ada.call("topic.leave", topic_id=topic, forget=False)
-    notes = (await ada.call("group.remove", topic_id=topic, endpoint_id=eve.id))["notes"]
-    assert [one["code"] for one in notes] == ["address_stays_visible"]
+    assert (await ada.call("group.remove", topic_id=topic, endpoint_id=eve.id))["notes"] == []
 
 
 @pytest.mark.long

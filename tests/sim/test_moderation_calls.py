@@ -153,7 +153,7 @@ async def test_requests_are_approved_declined_and_dropped(town):
     with pytest.raises(ModeMismatch):
         await ada.call("topic.invite", topic_id=plain, approval=True)
     notes = await twice(ada, "topic.invite", topic, approval=True)
-    assert list(notes) == ["addresses_visible", "joining_can_be_disturbed", "needs_updated_keeper"]
+    assert list(notes) == ["joining_can_be_disturbed", "needs_updated_keeper"]
     made = await ada.call("topic.invite", topic_id=topic, approval=True)
     for one in (ben, eve, fay, gus):
         await one.call("topic.join", invitation=made["invitation"])

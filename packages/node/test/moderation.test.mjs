@@ -51,7 +51,7 @@ function page(t, node, ...permissions) {
 test("one applicant is approved and one declined, and both can tell", LIMIT, async (t) => {
   const ada = await host.create("Town");
   const { invitation, id: invitationId, ...told } = await ada.invite({ approval: true, withNotes: true });
-  assert.ok(codesOf(told).includes("addresses_visible"));
+  assert.ok(codesOf(told).includes("joining_can_be_disturbed"));
   const warned = once(process, "warning");
   assert.equal(typeof (await ada.invite({ approval: true })), "string");
   const [{ name, message, notes }] = await warned;

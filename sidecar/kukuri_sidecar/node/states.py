@@ -65,3 +65,4 @@ class RelayFacts(Struct, frozen=True):
     wanted: int = 0
     failing: int = 0
     reasons: tuple[str, ...] = ()
+    is_dead: bool = False  # For so long that the node has stopped hiding its address.

@@ -38,6 +38,7 @@ TITLES = {  # maps each check id to its title, in display order
     "identity.unique": "identity",
     "bootstrap.configured": "named peers",
     "bootstrap.each": "reaching peers",
+    "peer.direct": "direct paths",
     "peer.version": "protocol",
     "topic.same_id": "topics",
     "limits": "limits",

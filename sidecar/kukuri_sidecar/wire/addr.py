@@ -180,6 +180,12 @@ def is_public(host: str) -> bool:
     return not any(ip in network for network in _NOT_PUBLIC)
 
 
+def locates(host: str) -> bool:
+    """Return whether an IP address says where a machine is, so that a packet to it leaves our network."""
+    # A Teredo address does not count as public, but it contains the router's IPv4 address.
+    return is_public(host) or (":" in host and ipaddress.IPv6Address(host).teredo is not None)
+
+
 def is_mapped(host: str) -> bool:
     """Return whether ``host`` is a virtual IP address, which represents a peer behind a relay."""
     return host.startswith(MAPPED_PREFIX)

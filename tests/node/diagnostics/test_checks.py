@@ -164,6 +164,7 @@ CASES: list[tuple[Found, list[str]]] = [
     (found({"ahead_of_peers_s": (100, -100)}, relays=()), ["clocks_differ"]),
     (found({"ahead_of_peers_s": (100, 100)}), ["clocks_differ"]),  # the servers agree with our clock
     (found({"copy_reports": 1}), ["identity_copied"]),
+    (found({"declining_peers": 1}), ["peer_declines"]),
     (found({"copied_peers": 1}), ["peer_identity_copied"]),
     (found(relays=(Relay(SILENT), Relay(GOOD))), []),  # one working relay is enough
     (found(relays=(Relay(SILENT),)), ["pkarr_dead"]),

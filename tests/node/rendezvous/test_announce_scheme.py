@@ -49,7 +49,7 @@ class Member:
         self._announce = AnnounceScheme(
             self.dht,  # type: ignore[arg-type]  # a stand-in with the one method that is used
             TOPIC,
-            None,
+            lambda: [None],
             port=address.port,
             forwarded=lambda: self.forwarded,
             neighbors=lambda: self.neighbors,

@@ -5,7 +5,6 @@ import type { Notes, RoomInvitation, RoomPerson, TopicInfo } from "tauri-plugin-
 
 import { reasonOf } from "../live.ts";
 import type { Shell } from "../shell.ts";
-import { warningOf } from "../warning.ts";
 import { type Group, isAdmin, titleOf } from "../world.ts";
 import { dot } from "./dot.ts";
 import { openInvitation } from "./invite.ts";
@@ -167,7 +166,8 @@ function removal(shell: Shell, id: string, key: string, what: "person" | "device
 async function attempt(shell: Shell, id: string, change: () => Promise<Notes | void>) {
   const isAlone = !shell.world.topics.some(({ topic_id, neighbors }) => topic_id === id && neighbors.length);
   try {
-    warning = warningOf((await change())?.notes ?? [], shell.words.group, isAlone);
+    const notes = (await change())?.notes ?? [];
+    warning = notes.length && isAlone ? shell.words.group.unheard : notes.map(({ message }) => message).join("; ");
   } catch (error) {
     warning = reasonOf(error);
   }

@@ -91,7 +91,6 @@ export const en = {
       keeper: (day: string) => `A keeper’s invitation, open until ${day}`,
       device: (day: string) => `A link for a device, open until ${day}`,
     },
-    findsAddress: "They can still find the members' IP addresses. A VPN hides yours.",
     unheard: "Nobody is online to hear of this. Leave Kanoko open: it takes effect when a member or a keeper comes.",
     withdraw: "Withdraw",
     link: "Link a device",

@@ -135,7 +135,6 @@ export const ja: Words = {
       keeper: (day) => `預かり役の招待状（${day}まで）`,
       device: (day) => `端末を追加する招待状（${day}まで）`,
     },
-    findsAddress: "外された人は、今後もメンバーのIPアドレスを調べられます。VPNを使うと、自分のアドレスを隠せます。",
     unheard: "いまは誰もオンラインではありません。Kanokoを開いたままにしてください。メンバーか預かり役が来ると反映されます。",
     withdraw: "取り消す",
     link: "端末を追加",

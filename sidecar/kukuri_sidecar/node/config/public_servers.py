@@ -34,6 +34,11 @@ def home_relays(config: Config) -> tuple[str, ...]:
     return distinct_relays(config.relay.urls)
 
 
+def hides_address(config: Config) -> bool:
+    """Return whether strangers are kept on the relay. With ``only`` everybody is, by other means."""
+    return config.relay.direct_with == "known" and config.relay.mode != "only" and bool(home_relays(config))
+
+
 def relay_token(config: Config, url: str) -> str | None:
     """Return the access token for ``url`` if it is a configured, non-public relay; otherwise None."""
     is_own = is_among(url, config.relay.urls) and not is_among(url, PUBLIC_RELAYS)

@@ -40,6 +40,9 @@ def look(node: ProbeContext, insight: Insight) -> Snapshot:
         is_listing_forbidden=not addresses and is_listing_forbidden(),
         ahead_of_peers_s=services.peers.hellos.ahead_s(),
         unusable_proxies=() if node.config.net.proxy_url else tuple(unusable_settings(os.environ)),
+        declining_peers=sum(
+            services.peers.why_relayed(one) == "peer_declines" for one in services.peers.wanted_by_host
+        ),
         copy_reports=duplicates.count(node.own_id),
         copied_peers=len(duplicates) - duplicates.count(node.own_id),
     )

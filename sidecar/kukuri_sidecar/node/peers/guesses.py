@@ -7,7 +7,7 @@ and for those that our own relay has just cut off by failing.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from functools import lru_cache, partial
+from functools import partial
 
 import anyio
 
@@ -15,12 +15,12 @@ from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.config.public_servers import home_relays
 from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.configured import configured_ids
 from kukuri_sidecar.node.peers.dial import Guess
 from kukuri_sidecar.node.peers.records import PeerRecords
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.relay_url import is_among
-from kukuri_sidecar.wire.ticket import parse_peer
 
 CHOOSING_S = 2.0  # Ours: just after the start, a guess waits this long for us to have a home relay.
 CUT_OFF_S = 120.0  # Ours: this covers the quick dials after both sides have left a relay that hangs.
@@ -54,7 +54,7 @@ class RelayGuesses:
         is_named = (
             (peer and peer.is_for_host)
             or self._book.is_named(endpoint_id)
-            or endpoint_id in _ids((*config.keepers, *config.former_keepers, *config.bootstrap_peers))
+            or endpoint_id in configured_ids(config)
         )
         if is_named:
             return partial(self._guess, endpoint_id)
@@ -77,8 +77,3 @@ class RelayGuesses:
 
     def _has_no_relay(self, endpoint_id: EndpointId) -> bool:
         return all(map(self._endpoint.has_relay_failed, self._book.relays(endpoint_id)))
-
-
-@lru_cache(1)
-def _ids(peers: tuple[str, ...]) -> frozenset[EndpointId]:
-    return frozenset(parse_peer(text).endpoint_id for text in peers)

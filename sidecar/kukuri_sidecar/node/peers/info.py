@@ -7,6 +7,7 @@ from typing import Literal
 import anyio
 from msgspec import Struct
 
+from kukuri_sidecar.common_types import RelayReason
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.peers.records import PeerRecord
@@ -41,6 +42,7 @@ class PeerStatus(Struct, frozen=True):
     is_sidecar: bool
     standing: Standing
     banned_until_ms: int | None
+    relay_reason: RelayReason | None = None
 
 
 def describe(
@@ -51,6 +53,7 @@ def describe(
     origins: tuple[str, ...],
     topics: tuple[TopicId, ...],
     instants: Instants,
+    relay_reason: RelayReason | None,
 ) -> PeerStatus:
     """Build the peer's row for the ``peer.list`` RPC result.
 
@@ -80,6 +83,7 @@ def describe(
         is_sidecar=peer.capabilities is not None,
         standing=standing,
         banned_until_ms=instants.at_ms(standing.ban.until, now) if standing.ban else None,
+        relay_reason=relay_reason,
     )
 
 

@@ -49,6 +49,7 @@ class Nudges:
         heard: Callable[[SocketAddr, EndpointId | None], None],
     ) -> None:
         self.tasks: TaskGroup | None = None  # Host names are looked up here.
+        self.may_send: Callable[[EndpointId, Place], bool] = lambda *_: True
         self._context = context
         self._send = send
         self._heard = heard
@@ -82,8 +83,8 @@ class Nudges:
         """Return the addresses at which we wait for a peer."""
         return [address for address, wait in self._waits.items() if wait.peer == peer]
 
-    def stop(self, peer: EndpointId) -> None:
-        """Stop waiting for a peer."""
+    def stop(self, peer: EndpointId | None) -> None:
+        """Stop waiting for a peer, or wherever we know only the address."""
         self._waits = {address: wait for address, wait in self._waits.items() if wait.peer != peer}
 
     def stop_at(self, address: Place) -> None:
@@ -135,6 +136,8 @@ class Nudges:
             self._book(now)
         addresses = []
         for place in filter(self._may_use, self._waits):
+            if (peer := self._waits[place].peer) and not self.may_send(peer, place):
+                continue
             if is_ip_literal(host := HostPort(*place)):
                 addresses.append(place)
             elif self.tasks:

@@ -25,6 +25,7 @@ from kukuri_sidecar.node.persistence.memory import (
 )
 from kukuri_sidecar.node.persistence.saved_topics import SavedTopics, Saving
 from kukuri_sidecar.node.persistence.startup_state import StartupState
+from kukuri_sidecar.node.reachability.relay_outage import RelayOutage
 from kukuri_sidecar.node.service import NodeContext, Service
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic
 from kukuri_sidecar.node.topics.topics import Topics
@@ -97,6 +98,7 @@ class Autosave(Service):
         peers: PeerPool,
         topics: Topics,
         dht: Dht,
+        outage: RelayOutage,
     ) -> None:
         self._dht = dht
         self.topics = SavedTopics(files, topics, state.saved_topics)
@@ -108,6 +110,7 @@ class Autosave(Service):
             partial(held_opinions, peers.opinions),
             partial(held_bans, peers.reputation, context.wall_ms),
             partial(needed_hints, state.book, peers, topics.remembered),
+            lambda: outage.down_s,
         )
         topics.parts[Place.SAVING_HINTS] = partial(_SavingHints, keeper=self.keeper)
         self.dht_memory = DhtMemory(files, context.config.dht.bootstrap_nodes)

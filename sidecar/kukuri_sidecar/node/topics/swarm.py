@@ -170,6 +170,10 @@ class Swarm(StreamHandler):
         """Return the numbers of Plumtree (eager, lazy) neighbours, summed over all topics."""
         return self._core.links()
 
+    def knows(self, topic_id: TopicId, peer: EndpointId) -> bool:
+        """Return whether gossip has a peer in one of a topic's views, or is asking it in."""
+        return self._core.knows(topic_id, peer)
+
     def passive_view(self, topic_id: TopicId) -> tuple[EndpointId, ...]:
         """Return the topic's HyParView passive view: known members that are not our neighbours."""
         view = self._core.view(topic_id)

@@ -28,10 +28,7 @@ export function Remove({ room, id, whom, deviceOnly, hideMessages, ...attributes
   }
 
   async function remove() {
-    const result = await room.remove(id, options);
-    // The question has said this already, and it would come after every removal.
-    const notes = result.notes.filter(({ code }) => code !== "address_stays_visible");
-    tellNotes(`Removing ${whom}:`, { ...result, notes });
+    tellNotes(`Removing ${whom}:`, await room.remove(id, options));
   }
 
   return (

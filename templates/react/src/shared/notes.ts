@@ -21,7 +21,6 @@ const WORDS: Record<string, string | ((values: Note["values"]) => string)> = {
 
   // Removing and moderating
   device_holds_key: "This device may hold a key with which a thief can add another.",
-  address_stays_visible: "They can still find the members' IP addresses. A VPN hides yours.",
   removal_unheard: UNHEARD,
   only_removed_online: UNHEARD,
   withdrawal_unheard: "Stay online: the others honour the invitation until they hear of this.",
@@ -30,8 +29,7 @@ const WORDS: Record<string, string | ((values: Note["values"]) => string)> = {
     "Somebody with a modified app can still write. If that happens, use Remove and hide.",
 
   // A public link
-  addresses_visible: "Whoever has it can find the members' IP addresses, for ever.",
-  joining_can_be_disturbed: "With a modified app, they can also disturb others who join.",
+  joining_can_be_disturbed: "With a modified app, whoever has it can disturb others who join.",
   needs_updated_keeper:
     "To make joining reliable, first add a keeper: an always-on computer that stores the group " +
     "without being able to read it.",
