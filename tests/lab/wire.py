@@ -4,7 +4,7 @@ A separate process, so that a busy test delays no packet: one JSON command per l
 line on stdout. When stdin ends, it removes the namespaces, however the test ended. Linux, root, standard
 library only.
 
-Packets to NET.n.x, fd00:201::n:x and 2a01:201::n:x go to host ``n``, so that it may change its address at any time. A host
+Packets to NET.n.x, fd00:201::n:x and 2a01:201::n:x go to host ``n``, so that its address may change. A host
 with several networks stands for many: programs there bind to any address of NET.n+1.x and so on. A host
 behind a router has 192.168.n.2 and IPv4 only; NET.n.1 is the router's. NET is 10.201 or another /16.
 """
