@@ -206,7 +206,8 @@ async def measure(kinds: Sequence[str], has_rust: bool) -> None:
     with lab(delay_s=RTT_S / 2, network=NETWORK) as net, voters(net) as bootstrap:
         async with lab_relay(net.host()) as relay:
             url = relay.url
-            config: Json = {"net": {}, "relay": {"urls": [url]}, "dht": {"bootstrap_nodes": bootstrap}}
+            relays = {"urls": [url], "direct_with": "anybody"}  # These are strangers, as iroh's nodes are.
+            config: Json = {"net": {}, "relay": relays, "dht": {"bootstrap_nodes": bootstrap}}
             sidecars = await matrix(net, url, kinds, lambda host: ready(host, relay, config), sidecars_meet)
             show("sidecars", kinds, sidecars)
             rows += summary("sidecars", sidecars)

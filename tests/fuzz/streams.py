@@ -50,6 +50,7 @@ async def _converse(script: Script) -> None:
         _Silent(
             own_id=OWN,
             leases=_Silent(),
+            exposure=_Silent(),
             links=_Silent(bandwidth=_Silent(up_bytes_per_s=0, down_bytes_per_s=0)),
         ),
         SimpleNamespace(find=lambda _: topic, require=lambda _: topic),

@@ -121,7 +121,7 @@ KEPT_FULL = """
     node.requests.limits.MAX_KNOWN_MEMBERS node.room_files.index.MAX_TOPIC_NAMES
     node.blobs.store.MAX_PARTIALS node.topics.gate.MAX_ROLES node.history.store.MAX_CACHED_SOURCES
     proto.group.strangers.MAX_UNCOUNTED_BYTES proto.group.strangers.MAX_CLAIMS
-    node.room_files.mentions.MAX_UNHELD node.room_files.spares.MAX_SPARES
+    node.room_files.mentions.MAX_UNHELD node.room_files.spares.MAX_SPARES node.peers.exposure.MAX_GUESTS
 """
 """Limits of caches and saved data, which are normally full."""
 
