@@ -136,7 +136,9 @@ class OperatorLife(Life):
         await stranger.laptop.quit()
         await self._restart(keeper, expire=None)
         erased = [one for one in warning.call_args_list if "is erased" in one.args[0]]
-        assert len(erased) == (0 if is_visited else len(self.groups)), self.told
+        # With two copies, the operator's room of the typos is also enrolled at the other keeper.
+        ours = [one for one in self.groups if any(one.id.startswith(call.args[1]) for call in erased)]
+        assert not erased if is_visited else ours == self.groups, self.told
         if erased:
             await self._author_returns()
 
