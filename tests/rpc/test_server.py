@@ -400,6 +400,7 @@ def test_pages_of_peers(running: Host) -> None:
         "endpoint_id": ids[0],
         "state": "connected",
         "origins": ["ticket"],
+        "relay_reason": None,
         "path": "direct",
         "address": "127.0.0.1:4433",
         "rtt_ms": 1,
