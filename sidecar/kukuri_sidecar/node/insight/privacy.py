@@ -10,6 +10,10 @@ from kukuri_sidecar.node.insight.insight import NodeView
 from kukuri_sidecar.wire.ids import TopicId
 
 PEERS_SEE = "peers that we connect to see our endpoint id and IP address"
+KNOWN_PEERS_SEE = (
+    "peers that we connect to see our endpoint id; our IP address only if they share a topic with us, were "
+    "named by the host, use a ticket or a listener for everybody, or call that address"
+)
 RELAYED_PEERS_SEE = "peers that we connect to see our endpoint id and our relay, not our IP address"
 OWN_RELAY_SEES = (
     "peers that we connect to see our endpoint id and our relay; as `relay.allow_foreign` is on, a peer who "
@@ -36,7 +40,8 @@ def describe(node: NodeView) -> Privacy:
     joined = [topic.topic_id for topic in node.topics.list(None)]
     config = node.context.config
     is_hidden = config.relay.mode == "only"
-    observable = [RELAYED_PEERS_SEE if is_hidden else PEERS_SEE]
+    peers_see = KNOWN_PEERS_SEE if node.peers.exposure.hides else PEERS_SEE
+    observable = [RELAYED_PEERS_SEE if is_hidden else peers_see]
     if is_hidden and config.relay.allow_foreign and not config.net.proxy_url:
         observable = [OWN_RELAY_SEES]
     if config.gossip.announce_capabilities:
