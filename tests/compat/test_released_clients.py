@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -9,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from kits.room_secrets import PASSWORD
 from peers import released
 from peers.sidecar import DEADLINE_S, ROOT, command
 
@@ -24,7 +26,7 @@ LEAVING = "a member alone writes|so does a page of Tauri|only leave ends a group
     "subject",
     [pytest.param("requests", marks=pytest.mark.last_release), "rooms", "state", "groups", "account"],
 )
-def test_a_released_client_drives_our_sidecar(subject: str, language: str, tmp_path: Path) -> None:
+def test_a_released_client_drives_our_sidecar(subject: str, language: str, tmp_path: Path, request) -> None:
     folder, program, mark = released.folder_of(), tmp_path / "sidecar", tmp_path / "started"
     ours = shlex.join(["env", f"PYTHONPATH={ROOT}/sidecar", *command()])
     program.write_text(f'#!/bin/sh\ntouch {shlex.quote(str(mark))}\nexec {ours} "$@"\n')
@@ -32,13 +34,21 @@ def test_a_released_client_drives_our_sidecar(subject: str, language: str, tmp_p
     # Its long tests would start earlier releases.
     options = ["-m", "not long and not slow", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/inner"]
     options += ["-k", "not test_a_member_alone_writes_reads_and_watches"]
+    name = (
+        f"packages/node/test/{subject}.test.mjs"
+        if language == "node"
+        else f"tests/packages/test_python_{subject}.py"
+    )
+    # The changelog's step on secrets that anybody can guess, applied to a copy beside the release's test.
+    original = folder / name
+    copy = original.with_name(original.name.replace(subject, f"{subject}_{os.getpid()}"))
+    copy.write_text(
+        re.sub(r'(?<=password[=:])( ?)"(thorn|x)"', rf'\1"{PASSWORD}"', original.read_text("utf-8")), "utf-8"
+    )
+    request.addfinalizer(copy.unlink)
     line = {
-        "node": [
-            "node",
-            f"--test-name-pattern=^(?!<root>|{LEAVING})",
-            f"packages/node/test/{subject}.test.mjs",
-        ],
-        "python": [sys.executable, "-m", "pytest", *options, f"tests/packages/test_python_{subject}.py"],
+        "node": ["node", f"--test-name-pattern=^(?!<root>|{LEAVING})", str(copy)],
+        "python": [sys.executable, "-m", "pytest", *options, str(copy)],
     }[language]
     env = {name: value for name, value in os.environ.items() if not name.startswith(("KUKURI_", "PYTEST_"))}
     env |= {"KUKURI_SIDECAR_BIN": str(program), "KUKURI_TEST_GUARD": "1", "KUKURI_TEST_REAL_STARTS": "1"}

@@ -28,6 +28,9 @@ EXCEPTIONS: dict[tuple[str, str], str] = {
     # The page's own code runs, but the release's test then leaves with unsent posts.
     ("guides", "test_the_code_does_what_the_page_says[public-topics-js]"): "Leaving refuses to erase",
     ("guides", "test_the_code_does_what_the_page_says[public-topics-py]"): "Leaving refuses to erase",
+    # The page ends by leaving with a file that nobody else holds.
+    ("guides", "test_the_code_does_what_the_page_says[files-js]"): "Leaving refuses to erase",
+    ("guides", "test_the_code_does_what_the_page_says[files-py]"): "Leaving refuses to erase",
 }
 
 FROM_THE_RELEASE = (
@@ -43,6 +46,15 @@ TIDYING = {
     "tests/install/task_guides/theft.py.in": ('("ben.backup")', '("ben.backup", unencrypted=True)'),
     "packages/node/test/hooks.test.mjs": (".leave()", ".leave({ discard: true })"),
 }
+# The upgrade step for the Vite plugin: each browser opens the link with the key once.
+KEY = "key=key-of-the-tests"
+LINKS = {
+    "packages/node/test/pages.test.mjs": (
+        "[ada.goto(origin), ben.goto(`${origin}/?",
+        f"[ada.goto(`${{origin}}/?{KEY}`), ben.goto(`${{origin}}/?{KEY}&",
+    ),
+    "packages/node/test/feed_page.test.mjs": ("resolvedUrls.local[0])", f'resolvedUrls.local[0] + "?{KEY}")'),
+}
 # The upgrade step for secrets that anybody can guess: the reader puts in a password.
 SECRETS = {
     PLACEHOLDER: (
@@ -51,6 +63,7 @@ SECRETS = {
         *(f"tests/install/task_guides/open-rooms.{language}.in" for language in ("js", "py")),
     ),
     "thorn": ("packages/node/test/page_files.test.mjs",),
+    "leaf": ("packages/node/test/page_files.test.mjs",),
 }
 BUILT = (".venv", ".cache", "dist", "packages/node_modules", "host-example/yjs/node_modules")
 INSTALLED = (
@@ -97,7 +110,7 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
             shutil.copytree(release / name, tree / name)
         else:
             shutil.copy(release / name, tree / name)
-    for name, (before, after) in TIDYING.items():
+    for name, (before, after) in (TIDYING | LINKS).items():
         (tree / name).write_text((tree / name).read_text("utf-8").replace(before, after), "utf-8")
     for weak, names in SECRETS.items():
         for path in (tree / name for name in names):

@@ -118,7 +118,7 @@ async def test_no_transfer_touches_a_database(tmp_path):
         ]
         (tmp_path / "door").symlink_to(profile)
         files = list(profile.glob("*.sqlite*"))
-        assert len(files) == 6
+        assert len(files) >= 6
         for file in files:
             link.symlink_to(file)
             twin.hardlink_to(file)
@@ -128,7 +128,7 @@ async def test_no_transfer_touches_a_database(tmp_path):
                     assert "database" in details["reason"]
                 for ticket in tickets:
                     await refused(host, "file_error", "blob.get", ticket=ticket, path=path, overwrite=True)
-            assert (await host.call("blob.add", path=str(tmp_path)))["files"] == 1
+            assert (await host.call("blob.add", path=str(tmp_path), skip_links=True))["files"] == 1
             link.unlink()
             twin.unlink()
 

@@ -25,6 +25,7 @@ TEXTS = {
     "net.proxy_url": "http://127.0.0.1:9",
     "dht.bootstrap_nodes": ["127.0.0.1:9"],
     "dns.origins": ["example.test."],
+    "dns.public_fallback": False,
     "dns.servers": ["127.0.0.1:9"],
     "pkarr.relays": ["http://127.0.0.1:9"],
     "local.interfaces": ["lo"],

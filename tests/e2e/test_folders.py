@@ -129,7 +129,7 @@ async def test_links_and_the_profile_are_left_out_and_a_copy_outlives_its_source
     (source / "empty").mkdir()
     os.mkfifo(source / "pipe")
     async with node(data_dir=str(source / "e" / "profile")) as author, node() as reader:
-        added = await author.call("blob.add", path=str(source), copy=True)
+        added = await author.call("blob.add", path=str(source), copy=True, skip_links=True)
         assert (added["files"], added["skipped"]) == (2, 5)
         (source / "a").unlink()
         await reader.call("blob.get", ticket=added["ticket"], path=str(tmp_path / "b"))
@@ -139,7 +139,8 @@ async def test_links_and_the_profile_are_left_out_and_a_copy_outlives_its_source
         )
 
         (source / "12:30.png").touch()
-        assert (await refused(author, "file_error", "blob.add", path=str(source)))["name"] == "d/12:30.png"
+        details = await refused(author, "file_error", "blob.add", path=str(source), skip_links=True)
+        assert details["name"] == "d/12:30.png"
         for path in (source / "empty", source / "e" / "profile", source / "pipe"):
             await refused(author, "file_error", "blob.add", path=str(path), collection=True)
 

@@ -76,6 +76,7 @@ async def test_a_newcomer_gets_more_than_released_limits_hold_and_is_told_the_en
             "older": False,
             "messages": len(said),
             "unsent": False,
+            "unsent_files": [],
         }
         await ben.wait("topic.synced", complete=True, older=False)
         assert (await ben.wait("topic.syncing"))["expected"] > 10_000

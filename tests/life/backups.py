@@ -1,7 +1,7 @@
 """The act of a life in which a device is backed up with its files, to the path of its earlier backups.
 
 `backups_can_be_believed`: a sound profile is not called damaged, its earlier backup is kept only after much
-was deleted, and a restore has every stored file.
+was deleted, and a restore has every stored file but the spare copies.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from anyio import to_thread
 
 from kits.backup_kit import quiet
 from kukuri_sidecar.node.backup import writing
+from kukuri_sidecar.node.backup.contents import _spare_copies
 from kukuri_sidecar.node.backup.restoring import restore
 from peers.sidecar import Sidecar
 
@@ -31,6 +32,7 @@ _EVERYDAY = (
 async def back_up(host: Sidecar, folder: Path) -> str | None:
     """Return what is wrong, if anything. The profile of a release is backed up from outside, as by cron."""
     path, before = folder.with_suffix(".backup"), _stored(folder)
+    spares = set(_spare_copies(folder))
     if host.is_ours:
         warnings = (
             await host.call("profile.backup", path=str(path), files=True, overwrite=True, unencrypted=True)
@@ -40,7 +42,9 @@ async def back_up(host: Sidecar, folder: Path) -> str | None:
             writing.back_up, folder, path, None, quiet, files=True, overwrite=True, unencrypted=True
         )
         warnings = (await to_thread.run_sync(work)).warnings
+    spares |= set(_spare_copies(folder))
     stayed = before.items() & _stored(folder).items()
+    stayed = {one for one in stayed if one[0].partition(".")[0] not in spares}
     with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
         warnings += await to_thread.run_sync(restore, path, Path(scratch), None, quiet)
         lacking = sorted(name for name, _ in stayed - _stored(Path(scratch)).items())

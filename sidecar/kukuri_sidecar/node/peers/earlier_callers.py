@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import anyio
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.admission import PeerAdmission
@@ -33,6 +34,8 @@ class EarlierCallers:
     ) -> None:
         self._admission, self._records, self._opinions = admission, records, opinions
         self._book, self._connections = book, connections
+        # Frames that are read after the hang-up can bring an address back, so these are not dialled.
+        self.refused: BoundedMap[EndpointId, None] = BoundedMap(book.capacity)
 
     async def run(self) -> None:
         """Check all callers after each registration, until cancelled."""
@@ -55,6 +58,7 @@ class EarlierCallers:
         # A topic dials a lost neighbour, and nobody is asked about a dial.
         if calls and set(self._book.origins(peer)) <= _OWN_WORD:
             self._book.forget(peer)
+            self.refused.renew(peer, None)
 
     def _calls_of(self, peer: EndpointId) -> list[Connection]:
         """Return the connections that the peer has begun, unless it needs no admission."""
