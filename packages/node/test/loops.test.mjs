@@ -149,11 +149,11 @@ test("a newcomer learns when it has caught up, and a member when it is alone", L
   const [one, two] = await Promise.all([open(t), open(t)]);
   const ada = await one.join("synced", { key, history: "forever" });
   for (const number of range(150)) await ada.send(number);
-  assert.deepEqual(await ada.synced({ timeoutMs: 50 }), { state: "alone", complete: false, older: false, messages: 150, unsent: true });
+  assert.deepEqual(await ada.synced({ timeoutMs: 50 }), { state: "alone", complete: false, older: false, messages: 150, unsent: true, unsentFiles: [] });
   const ben = await two.join(await ada.invite());
   const [told, progress] = [when(ben, "synced"), []];
   const result = await ben.synced({ timeoutMs: Infinity, onProgress: (one) => progress.push(one) });
-  assert.deepEqual(result, { state: "synced", complete: true, older: false, messages: 150, unsent: false });
+  assert.deepEqual(result, { state: "synced", complete: true, older: false, messages: 150, unsent: false, unsentFiles: [] });
   assert.equal((await ada.synced({ sent: true })).unsent, false);
   assert.deepEqual(await told, { complete: true, older: false });
   assert.ok(progress.every(({ fetched, expected }) => fetched <= 150 && expected >= 0));
