@@ -45,7 +45,8 @@ QUIET_HOURS = 6
 async def _share(town: Town, folder: Path) -> None:
     set_clock(town, 1)
     ada, rng = await device(town, folder, "ada").start(), Random(1)
-    store = await ada.sidecar.node.blobs.transfers.loaded()
+    with ada._running():
+        store = await ada.sidecar.node.blobs.transfers.loaded()
     rooms, friend = list(json.loads((folder / "rooms.json").read_text())), EndpointAddr(EndpointId(bytes(32)))
 
     async def ticket(number: int, topic: str) -> str:
@@ -54,8 +55,9 @@ async def _share(town: Town, folder: Path) -> None:
             return (await ada.call("blob.add", topic_id=topic, data_b64=b64encode(data).decode()))["ticket"]
         blob_hash = BlobHash(blake3(data).digest())
         if number < MAX_BLOBS + MAX_SPARES:
-            store.directory.write(blob_hash.hex() + DATA_SUFFIX, data)
-            store.keep(blob_hash, FILE_BYTES, Use(topic, topic, True, is_spare=True), None)
+            with ada._running():
+                store.directory.write(blob_hash.hex() + DATA_SUFFIX, data)
+                store.keep(blob_hash, FILE_BYTES, Use(topic, topic, True, is_spare=True), None)
         return encode_blob_ticket(friend, blob_hash)
 
     for first in range(0, FILES, FILES_PER_MESSAGE):
