@@ -135,6 +135,20 @@ async def test_an_applicant_gets_no_packet_until_the_approval(town, run):
     assert await is_direct(ada, eve)
 
 
+@in_town
+async def test_an_applicant_cannot_read_the_members_addresses_in_the_dht(town):
+    ada, eve = await gather(start(town, {}), start(town, {"relay": {"direct_with": "anybody"}}))
+    topic = await group(ada, "club")
+    link = (await ada.call("topic.invite", topic_id=topic, approval=True))["invitation"]
+    await sleep(30)
+    await ada.quit()  # So that the applicant searches.
+    await eve.call("topic.join", invitation=link)
+    await sleep(60)
+    found = [one for one in eve.events if getattr(one, "source", None) == "rendezvous"]
+    assert ada.id in [one.endpoint_id for one in found]
+    assert ada.router.ip not in str([one.addresses for one in found])
+
+
 @RUNS
 @in_town
 async def test_the_holder_of_a_withdrawn_invitation_gets_no_packet_after_a_move(town, run):
