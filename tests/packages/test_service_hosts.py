@@ -1,11 +1,14 @@
 """Node and Python hosts without a terminal: SIGTERM to both processes, and a disk that takes nothing."""
 
+import _thread
 import json
 import os
 import select
 import signal
 import subprocess
 import sys
+import threading
+import time
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -138,6 +141,17 @@ def test_a_host_says_goodbye_after_sigterm_to_both(client, stops, tmp_path):
             assert json.loads(out) == [pid, None]  # The same process has served it, and has saved everything.
     with Kukuri.open("bot", data_dir=tmp_path, config=CONFIG, command=command(), env=ENV) as node:
         assert node.join("bots", history=True).count() == stops
+
+
+def test_a_signal_that_does_not_end_the_wait_still_reaches_a_blocking_loop():
+    """`interrupt_main` acts like a signal that has arrived just before the wait."""
+    with opened("blocking") as host:
+        messages = host.node.join("quiet").messages()
+        began = time.monotonic()
+        threading.Timer(0.1, _thread.interrupt_main).start()
+        with pytest.raises(KeyboardInterrupt):
+            messages.get(DEADLINE_S)
+        assert time.monotonic() - began < DEADLINE_S / 2
 
 
 @pytest.mark.alone

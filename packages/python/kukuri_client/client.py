@@ -19,7 +19,7 @@ from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.session import ENDING_S, TIMEOUT_S, Request, Session, timeout_of
 from kukuri_client.subscription import Subscription
-from kukuri_client.waiting import bounded
+from kukuri_client.waiting import interruptibly
 
 if TYPE_CHECKING:  # `schema` is a stub file, so it cannot be imported at run time
     from typing_extensions import Unpack
@@ -163,7 +163,7 @@ class Sidecar:
         answered = threading.Event()
         request = Request(method, params, answered.set, feed, patch=patch)
         with self._session.calling(request):
-            answered.wait(bounded(timeout_s))
+            interruptibly(answered.wait, timeout_s)
             return request.outcome(timeout_s)
 
     def _write(self) -> None:

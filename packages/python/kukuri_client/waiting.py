@@ -3,15 +3,28 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable
+from functools import partial
+from math import inf
 from typing import TypeVar
+
+SIGNAL_S = 0.25
 
 T = TypeVar("T")
 
 
-def bounded(timeout_s: float | None) -> float | None:
-    """Return a time-out as ``threading`` takes it, which refuses ``math.inf``."""
-    return None if timeout_s is None or timeout_s > threading.TIMEOUT_MAX else timeout_s
+def interruptibly(wait: Callable[[float], T], timeout_s: float | None) -> T:
+    """Return the first truthy result of a wait of ``threading``, or a falsy one after the time-out.
+
+    A signal that arrives just before such a wait begins does not end it, so the main thread waits in slices.
+    """
+    most_s = SIGNAL_S if threading.current_thread() is threading.main_thread() else threading.TIMEOUT_MAX
+    deadline = inf if timeout_s is None else time.monotonic() + timeout_s
+    while True:
+        left_s = deadline - time.monotonic()
+        if (found := wait(max(0.0, min(left_s, most_s)))) or left_s <= most_s:
+            return found
 
 
 class Waiters:
@@ -28,4 +41,4 @@ class Waiters:
     def until(self, poll: Callable[[], T], timeout_s: float | None) -> T:
         """Return the first truthy result of ``poll``, or a falsy result after the time-out."""
         with self._changed:
-            return self._changed.wait_for(poll, bounded(timeout_s))
+            return interruptibly(partial(self._changed.wait_for, poll), timeout_s)
