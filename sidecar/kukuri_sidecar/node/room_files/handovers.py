@@ -9,7 +9,7 @@ from anyio.abc import TaskGroup
 
 from kukuri_sidecar.node.room_files import stakes
 from kukuri_sidecar.node.room_files.freeing import CATCH_UP_S, Freeing
-from kukuri_sidecar.node.room_files.handover import RoomHandover
+from kukuri_sidecar.node.room_files.handover import RoomHandover, Shared
 from kukuri_sidecar.node.room_files.shelves import Site
 from kukuri_sidecar.node.room_files.spare_sweeper import SpareSweeper
 from kukuri_sidecar.node.room_files.spares import Spares
@@ -37,7 +37,7 @@ class Handovers:
         self.rooms: dict[TopicId, Followed] = {}
         self._site, self._freeing, self._tasks = site, freeing, tasks
         self._store = site.blobs.transfers.store
-        self._refusals = TokenBucket(REFUSALS_PER_S, REFUSALS)
+        self._shared = Shared(tasks, TokenBucket(REFUSALS_PER_S, REFUSALS), anyio.Lock())
         self._spares = Spares(site, tasks)
         site.blobs.transfers.uploads.on_served.connect(self._served)
         site.blobs.on_available.connect(self._obtained)
@@ -89,7 +89,7 @@ class Handovers:
     def _follow(self, topic: Topic) -> Followed | None:
         may_begin = not (topic.topic_id in self.rooms or topic.settings.account or topic.is_left)
         if may_begin and (room := self._freeing.follow(topic)):
-            handover = RoomHandover(self._site, self._freeing, room, self._refusals, self._tasks)
+            handover = RoomHandover(self._site, self._freeing, room, self._shared)
             sweeper = SpareSweeper(self._site, self._freeing, room)
             self.rooms[topic.topic_id] = Followed(room, handover, sweeper, anyio.CancelScope())
             self._tasks.start_soon(_run, self.rooms[topic.topic_id])
