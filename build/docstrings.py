@@ -1,4 +1,4 @@
-"""Leaves the docstrings that nothing reads out of the frozen program, where they would stay in memory.
+"""Leaves unread docstrings and parameters' types out of the frozen program, where they would stay in memory.
 
 PyInstaller's `optimize=2` would also drop the assertions, with which aioquic checks what peers send. So the
 spec compiles the modules here, and lists the .pyc files in their place.
@@ -18,6 +18,7 @@ OF_SCHEMA = tuple(
     for one in ("common_types", "errors", "events", "figures", "notes", "node.config", "rpc")
 )
 OF_ERROR_TEXTS = "dns."  # dnspython's errors take their text from the class's docstring.
+READERS = (b"__doc__", b"singledispatch")  # A module with one of these may read its own.
 PLACEHOLDER = " "  # For an empty one, `dataclass` would compute a docstring at each start.
 PYC_HEADER = MAGIC_NUMBER + bytes(12)
 
@@ -28,7 +29,7 @@ def left_out(modules: Iterable[Module], folder: Path) -> list[Module]:
     for name, path, kind in modules:
         if path and path.endswith(".py") and not f"{name}.".startswith(OF_SCHEMA):
             source = Path(path).read_bytes()
-            if b"__doc__" not in source:  # Such a module may read its own.
+            if not any(word in source for word in READERS):
                 compiled = folder / name / f"{Path(path).stem}.pyc"  # `__init__` marks a package.
                 compiled.parent.mkdir(parents=True, exist_ok=True)
                 compiled.write_bytes(_compile(name, source))
@@ -52,6 +53,11 @@ def _blank(node: ast.AST, keeps_classes: bool) -> None:
             match node.body:
                 case [ast.Expr(ast.Constant(str()) as docstring), *_]:
                     docstring.value = PLACEHOLDER
+    if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+        node.returns = None
+        for parameter in ast.iter_child_nodes(node.args):
+            if isinstance(parameter, ast.arg):
+                parameter.annotation = None
     for block in "body", "orelse", "handlers", "finalbody", "cases":
         for child in getattr(node, block, ()):
             _blank(child, keeps_classes)

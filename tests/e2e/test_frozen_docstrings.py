@@ -1,4 +1,4 @@
-"""The frozen program has lost its unread docstrings, and nothing else."""
+"""The frozen program has lost its unread docstrings and the types of parameters, and nothing else."""
 
 import dis
 import re
@@ -45,7 +45,12 @@ def within(code):
 
 
 def lines_of(code):
-    return [(one.co_qualname, sorted({line or 0 for *_, line in one.co_lines()})) for one in within(code)]
+    """Leave out code that defines functions, as the further lines of their signatures have gone."""
+    return [
+        (one.co_qualname, one.co_firstlineno, sorted({line or 0 for *_, line in one.co_lines()}))
+        for one in within(code)
+        if list(within(one)) == [one] and one.co_name != "__annotate__"
+    ]
 
 
 def texts_in(code):
