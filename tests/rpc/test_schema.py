@@ -16,7 +16,14 @@ from kukuri_sidecar.node import states
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.rpc import logs
 from kukuri_sidecar.rpc.methods import METHODS, contract
-from kukuri_sidecar.rpc.schema.document import COMMON_ERRORS, error_kinds, openrpc, openrpc_json, schema_hash
+from kukuri_sidecar.rpc.schema.document import (
+    COMMON_ERRORS,
+    compressed_document,
+    error_kinds,
+    openrpc,
+    openrpc_json,
+    schema_hash,
+)
 from kukuri_sidecar.rpc.schema.generated import stale
 from rpc.process import REAL, ROOT
 
@@ -153,7 +160,8 @@ def test_the_document_and_its_hash_are_the_same_in_every_process() -> None:
 
 def test_a_start_from_source_does_not_generate_the_document(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr("kukuri_sidecar.rpc.schema.document.openrpc")
-    assert json.loads(openrpc_json.__wrapped__()) == json.loads(json.dumps(DOCUMENT))
+    compressed_document.cache_clear()
+    assert json.loads(openrpc_json()) == json.loads(json.dumps(DOCUMENT))
 
 
 def test_every_error_kind_is_listed_once_with_its_code() -> None:

@@ -90,7 +90,7 @@ async def test_a_meeting_reads_only_the_sessions_that_lack_a_mark(start):
         store.acked.add(number(session, 2))
     settle(store)
     work = store.work
-    assert [row.position[6:] for rows in store.unacked(AUTHOR) for row in rows] == [number(0, 2)]
+    assert [at[6:] for batch in store.unacked(AUTHOR) for at in batch.values()] == [number(0, 2)]
     assert store.work - work < SESSIONS / 4
 
 
