@@ -47,36 +47,46 @@ def public_ipv6(host):
     return f"2a01:201::{host.number:x}:1"
 
 
+def address_of(home, family):
+    return home.public if family == "IPv4" else public_ipv6(home)
+
+
+async def has_relay(host):
+    return bool((await host.call("node.ticket", include="relay"))["ticket"])
+
+
+async def homes(stack, family, others):
+    """Return the configuration, Ada's old and new home with those of the others, and her configuration."""
+    net, config = await stack.enter_async_context(internet(rtt_s=0.01, nodes=20))
+    records = net.host()
+    await stack.enter_async_context(
+        serving("pkarr-relay", "--bind", f"{records.address}:80", prefix=records.prefix)
+    )
+    config |= {"pkarr": {"relays": [f"http://{records.address}/"]}}
+    config |= {"enable_dht": True, "enable_pkarr": True, "net": {"port_mapping": False}}
+    if family == "IPv4":  # The others' routers let every sender in, so that their cards see what comes.
+        hosts, ada_config = [net.host(nat=kind) for kind in ("home", "home", *["cone"] * others)], config
+    else:
+        hosts = [with_public_ipv6(net.host()) for _ in range(2 + others)]
+        ada_config = config | {"net": config["net"] | {"bind_v4": None}}
+    net.multicast(False)
+    return config, hosts, ada_config
+
+
 @pytest.mark.parametrize("direct_with", ["known", "anybody"])
 @pytest.mark.parametrize("family", ["IPv4", "IPv6"])
 async def test_a_removed_member_gets_no_packet_after_a_move(tmp_path, family, direct_with):
     counts = Counter()
     async with AsyncExitStack() as stack:
-        net, config = await stack.enter_async_context(internet(rtt_s=0.01, nodes=20))
-        records = net.host()
-        await stack.enter_async_context(
-            serving("pkarr-relay", "--bind", f"{records.address}:80", prefix=records.prefix)
-        )
-        config |= {"pkarr": {"relays": [f"http://{records.address}/"]}}
-        config |= {"enable_dht": True, "enable_pkarr": True, "net": {"port_mapping": False}}
-        if family == "IPv4":  # Eve's router lets every sender in, so that her card sees what comes.
-            old_home, new_home, den = net.host(nat="home"), net.host(nat="home"), net.host(nat="cone")
-            ada_config = config
-        else:
-            old_home, new_home, den = (with_public_ipv6(net.host()) for _ in range(3))
-            ada_config = config | {"net": config["net"] | {"bind_v4": None}}
-        net.multicast(False)
-        ben = await stack.enter_async_context(node(prefix=net.host(nat="home").prefix, config=config))
+        config, (old_home, new_home, den, bens), ada_config = await homes(stack, family, 2)
+        ben = await stack.enter_async_context(node(prefix=bens.prefix, config=config))
         eve = await stack.enter_async_context(node(prefix=den.prefix, config=config))
         tasks = await stack.enter_async_context(anyio.create_task_group())
         stack.callback(tasks.cancel_scope.cancel)
         tasks.start_soon(count_packets, den, counts)
 
         async def has_seen(home):
-            return counts[home.public if family == "IPv4" else public_ipv6(home)] > 0
-
-        async def has_relay(host):
-            return bool((await host.call("node.ticket", include="relay"))["ticket"])
+            return counts[address_of(home, family)] > 0
 
         async with node(prefix=old_home.prefix, config=ada_config, data_dir=str(tmp_path)) as ada:
             await until(lambda: has_relay(ada), "her relay")
@@ -97,6 +107,48 @@ async def test_a_removed_member_gets_no_packet_after_a_move(tmp_path, family, di
                 assert not await has_seen(new_home)
             else:
                 await until(lambda: has_seen(new_home), "packets between the homes")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("family", ["IPv4", "IPv6"])
+async def test_no_outsider_gets_a_packet_after_a_move(tmp_path, family):
+    counts = {who: Counter() for who in ("member", "stranger", "applicant", "withdrawn", "removed", "device")}
+    async with AsyncExitStack() as stack:
+        config, (old_home, new_home, *dens), ada_config = await homes(stack, family, len(counts))
+        others = {}
+        for who, den in zip(counts, dens, strict=True):
+            host = node(prefix=den.prefix, config=config, data_dir=str(tmp_path / who))
+            others[who] = await stack.enter_async_context(host)
+        tasks = await stack.enter_async_context(anyio.create_task_group())
+        stack.callback(tasks.cancel_scope.cancel)
+        for who, den in zip(counts, dens, strict=True):
+            tasks.start_soon(count_packets, den, counts[who])
+
+        async def has_entered():
+            return (await others["device"].call("topic.list"))["topics"]
+
+        async with node(prefix=old_home.prefix, config=ada_config, data_dir=str(tmp_path / "ada")) as ada:
+            await until(lambda: has_relay(ada), "her relay")
+            await ada.call("account.create")
+            topic = await create(ada)
+            await bring(ada, topic, others["member"])
+            await bring(ada, topic, others["removed"])
+            await others["device"].call("account.join", secret=(await ada.call("account.link"))["link"])
+            await until(has_entered, "her second device")
+            await others["device"].call("group.wait", topic_id=topic, timeout_ms=20_000)
+            await others["applicant"].call("topic.join", invitation=await invite(ada, topic, approval=True))
+            made = await ada.call("topic.invite", topic_id=topic)
+            await ada.call("group.withdraw", topic_id=topic, invitation_id=made["invitation_id"])
+            await others["withdrawn"].call("topic.join", invitation=made["invitation"])
+            await ada.call("group.remove", topic_id=topic, endpoint_id=others["removed"].endpoint_id)
+            await ada.call("account.remove", endpoint_id=others["device"].endpoint_id)
+
+        async with node(prefix=new_home.prefix, config=ada_config, data_dir=str(tmp_path / "ada")) as ada:
+            await until(lambda: has_relay(ada), "her relay")
+            for host in others.values():
+                await host.call("peer.connect", peer=ada.endpoint_id)
+            await anyio.sleep(2 * WATCH_S)
+    assert [who for who, seen in counts.items() if seen[address_of(new_home, family)]] == ["member"]
 
 
 async def test_a_link_has_no_ipv6_address_that_locates_its_maker():
