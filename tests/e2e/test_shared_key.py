@@ -100,3 +100,25 @@ async def test_the_oldest_of_too_many_left_groups_is_forgotten(tmp_path):
                 assert (len(marks := file.read_text().split()), marks[0]) == (shared_key.MAX_LEFT, oldest)
             for topic in topics:
                 await refused(ben, "device_key_shared", "topic.join", invitation=await invite(ada, topic))
+
+
+@pytest.mark.virtual
+async def test_a_backup_that_is_older_than_the_group_does_not_let_the_thief_back_in(tmp_path):
+    backup = {"path": named(tmp_path / "backup")}
+    async with node() as ada:
+        topic = await create(ada)
+        async with node(data_dir=named(tmp_path / "old")) as laptop:
+            await laptop.call("profile.backup", unencrypted=True, **backup)
+            await laptop.call("profile.restore", data_dir=named(tmp_path / "new"), **backup)
+            await bring(ada, topic, laptop)
+        await ada.call("group.remove", topic_id=topic, endpoint_id=laptop.endpoint_id)
+        invitation = await invite(ada, topic)
+        async with node(data_dir=named(tmp_path / "new")) as ben:
+            await ben.call("topic.join", invitation=invitation)
+            await stands(ben, topic, "removed", ada)
+        async with node(data_dir=named(tmp_path / "new")) as ben:
+            await refused(ben, "device_key_shared", "topic.join", invitation=invitation)
+            await stands(ben, topic, "removed", ada)
+            await lists(ada, topic, {ada: "owner"})
+            await ben.call("topic.join", invitation=invitation, same_device=True)
+            await stands(ben, topic, "active", ada)

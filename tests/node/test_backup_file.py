@@ -25,7 +25,8 @@ def quiet(done, size):
 
 
 def content(folder):
-    files = [one for one in folder.rglob("*") if one.is_file() and one.name not in ("lock", "format")]
+    own = "lock", "format", "restored"
+    files = [one for one in folder.rglob("*") if one.is_file() and one.name not in own]
     return {one.relative_to(folder).as_posix(): one.read_bytes() for one in files}
 
 

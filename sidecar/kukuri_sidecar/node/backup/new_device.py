@@ -11,7 +11,7 @@ from kukuri_sidecar.errors import DecodeError, HostIdentity, StorageError
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.groups.log_file import LogFile
 from kukuri_sidecar.node.groups.names import log_name
-from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, Memory, split_homes
+from kukuri_sidecar.node.persistence.memory import Memory, split_homes
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.notes import Note
@@ -49,8 +49,7 @@ def settle_device(folder: Path, *, is_new: bool, storage_key: bytes | None = Non
     """Finish an unpacked backup, and return warnings. Raises HostIdentity, IdentityCorrupt, StorageError."""
     profile = Profile(folder, -1, storage_key=storage_key)  # The restore holds the lock of the folder above.
     if not is_new:
-        if (folder / GROUPS_FILE).exists():
-            profile.write(identity.RESTORED_FILE, b"")
+        profile.write(identity.RESTORED_FILE, b"")
         return []
     if not (folder / identity.IDENTITY_FILE).exists():
         raise HostIdentity(

@@ -197,14 +197,16 @@ class GroupPart(Part):
         if not isinstance(settings.keys, GroupKeys):
             return
         is_first = self._membership is None
+        if not self._service.is_prepared:
+            await anyio.to_thread.run_sync(self._service.prepare)
+        if shared_key := self._service.shared_key:
+            shared_key.mark(settings.keys)
         if self._membership is None:
-            if not self._service.is_prepared:
-                await anyio.to_thread.run_sync(self._service.prepare)
             from kukuri_sidecar.node.groups.membership import Membership
 
             self._membership = await Membership.load(self._service, self.topic, settings.keys)
         self._membership.check(settings.keys)
-        if shared_key := self._service.shared_key:
+        if shared_key:
             shared_key.check(self._membership.group, settings.keys, is_first=is_first)
 
     def apply(self, before: TopicSettings | None) -> None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from kukuri_sidecar.errors import DeviceKeyShared, StorageError
 from kukuri_sidecar.node.storage.identity import RESTORED_FILE
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.wire.group_keys import GroupKeys
+from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
 
 if TYPE_CHECKING:
     from kukuri_sidecar.proto.group.group import Group
@@ -44,6 +44,13 @@ class SharedKey:
             return False
         grants = group.log.devices_with(group.device.endpoint_id)
         return any(one.removals for one in grants) or _mark(group) in self._left
+
+    def mark(self, offer: GroupKeys) -> None:
+        """Leave the check to the members as well, since a backup may be older than the removal."""
+        from kukuri_sidecar.proto.group.asking import SHARED_MARK
+
+        if offer.refuses_shared_key and not offer.door:  # Admins get no request of a removed device anyway.
+            offer.nonce = offer.nonce[:NONCE_BYTES] + SHARED_MARK
 
     def check(self, group: Group, offer: GroupKeys, *, is_first: bool) -> None:
         """Raise DeviceKeyShared if the removed key would ask with ``offer``. ``is_first``: a new topic."""
