@@ -17,7 +17,7 @@ from peers.sidecar import ROOT
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 SCREENSHOTS = ROOT / ".cache/template"
-STORIES = ("admin", "member", "using", "unsaved", "leave", "pictures")
+STORIES = ("admin", "member", "using", "unsaved", "leave", "upload", "pictures")
 MAX_PICTURE_BYTES = 100_000
 
 
@@ -60,6 +60,10 @@ def test_the_page_takes_everyday_input(project: Path) -> None:
 
 def test_leaving_asks_only_if_something_would_be_lost(project: Path) -> None:
     run(project, "leave_page.mjs")
+
+
+def test_a_picture_says_that_it_is_not_sent_yet(project: Path) -> None:
+    run(project, "upload_page.mjs")
 
 
 def test_the_page_says_when_nothing_can_be_saved(project: Path, tmp_path, monkeypatch) -> None:
