@@ -970,6 +970,10 @@ export interface FollowParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  since_ms?: number | null;
+  /** Only messages that are sorted before this time. Default: null. */
+  until_ms?: number | null;
   /** true: the stored messages come first, oldest first. Default: false. */
   past?: boolean;
   /** The `position` of the last entry that was handled, also in an earlier run. Default: null. */
@@ -1464,6 +1468,8 @@ export interface HistoryMessage {
   reactions?: Array<Reaction>;
   /** Only with `with_hidden`: true if an admin has hidden it. */
   hidden?: boolean;
+  /** Only if a public topic's history has found the message dated in the future: the Unix time in milliseconds at which this node sorts it. Ties go by `author_time_ms`. */
+  sort_time_ms?: number;
 }
 
 /** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. A private topic's first history is kept `forever`, unless the join or the invitation names a limit. */
@@ -2809,6 +2815,10 @@ export interface TopicCountParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  since_ms?: number | null;
+  /** Only messages that are sorted before this time. Default: null. */
+  until_ms?: number | null;
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
   topic_id: string;
   /** An `author_time_ms` for each `author`: only that author's later messages count. Of other authors, all count. Default: null. */
@@ -2941,6 +2951,8 @@ export interface TopicEntryEvent {
   changed?: boolean;
   /** true: the message is saved in the profile, in the part of a `forever` history that drops nothing, so the host need not hold it. Otherwise absent. */
   permanent?: boolean;
+  /** Only if a public topic's history has found the message dated in the future: the Unix time in milliseconds at which this node sorts it. Ties go by `author_time_ms`. */
+  sort_time_ms?: number;
 }
 
 /** Params of `topic.follow`. */
@@ -2963,6 +2975,10 @@ export interface TopicFollowParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  since_ms?: number | null;
+  /** Only messages that are sorted before this time. Default: null. */
+  until_ms?: number | null;
   /** true: the stored messages come first, oldest first. Default: false. */
   past?: boolean;
   /** The `position` of the last entry that was handled, also in an earlier run. Default: null. */
@@ -3047,6 +3063,10 @@ export interface TopicHistoryParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  since_ms?: number | null;
+  /** Only messages that are sorted before this time. Default: null. */
+  until_ms?: number | null;
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
   topic_id: string;
   /** `before` of the previous page; null: start with the newest message. Default: null. */
@@ -3412,6 +3432,8 @@ export interface TopicMessageEvent {
   author_time_ms: number | null;
   /** The person whose device that is; null outside groups. */
   person: string | null;
+  /** Only if a public topic's history has found the message dated in the future: the Unix time in milliseconds at which this node sorts it. Ties go by `author_time_ms`. */
+  sort_time_ms?: number;
 }
 
 /** A neighbour's settings keep data from passing, or its version is too old. Both sides get it, except that only the newer one gets `version_too_old`. It comes once per `code` and `own` until the topic is left or the node restarts. `topic.diagnose` tells whether it still holds. */

@@ -900,6 +900,10 @@ class FollowParams(_FollowParams, total=False):
     """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
+    since_ms: int | None
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    until_ms: int | None
+    """Only messages that are sorted before this time."""
     past: bool
     """true: the stored messages come first, oldest first."""
     after: str | None
@@ -1355,6 +1359,8 @@ class HistoryMessage(TypedDict, total=False):
     """Only with `folded`: the 32 most frequent emojis and your own, by count."""
     hidden: bool
     """Only with `with_hidden`: true if an admin has hidden it."""
+    sort_time_ms: int
+    """Only if a public topic's history has found the message dated in the future: the Unix time in milliseconds at which this node sorts it. Ties go by `author_time_ms`."""
 
 class HistoryParams(TypedDict, total=False):
     """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. A private topic's first history is kept `forever`, unless the join or the invitation names a limit."""
@@ -2591,6 +2597,10 @@ class TopicCountParams(_TopicCountParams, total=False):
     """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
+    since_ms: int | None
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    until_ms: int | None
+    """Only messages that are sorted before this time."""
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     read: dict[str, int] | None
@@ -2716,6 +2726,8 @@ class TopicEntryEvent(EventHeader, total=False):
     """Only with `folded`. true: it comes again, or is from before the cursor began, because it was edited or its reactions have changed."""
     permanent: bool
     """true: the message is saved in the profile, in the part of a `forever` history that drops nothing, so the host need not hold it. Otherwise absent."""
+    sort_time_ms: int
+    """Only if a public topic's history has found the message dated in the future: the Unix time in milliseconds at which this node sorts it. Ties go by `author_time_ms`."""
 
 _TopicFollowParams = TypedDict("_TopicFollowParams", {"from": "list[str] | None"}, total=False)
 class TopicFollowParams(_TopicFollowParams, total=False):
@@ -2736,6 +2748,10 @@ class TopicFollowParams(_TopicFollowParams, total=False):
     """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
+    since_ms: int | None
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    until_ms: int | None
+    """Only messages that are sorted before this time."""
     past: bool
     """true: the stored messages come first, oldest first."""
     after: str | None
@@ -2815,6 +2831,10 @@ class TopicHistoryParams(_TopicHistoryParams, total=False):
     """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
+    since_ms: int | None
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    until_ms: int | None
+    """Only messages that are sorted before this time."""
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     before: str | None
@@ -3164,6 +3184,8 @@ class TopicMessageEvent(EventHeader, total=False):
     """Unix time in milliseconds at which the author signed the message, by the author's clock; null if the message is not signed."""
     person: Required[str | None]
     """The person whose device that is; null outside groups."""
+    sort_time_ms: int
+    """Only if a public topic's history has found the message dated in the future: the Unix time in milliseconds at which this node sorts it. Ties go by `author_time_ms`."""
 
 class TopicMismatchEvent(EventHeader, total=False):
     """A neighbour's settings keep data from passing, or its version is too old. Both sides get it, except that only the newer one gets `version_too_old`. It comes once per `code` and `own` until the topic is left or the node restarts. `topic.diagnose` tells whether it still holds."""

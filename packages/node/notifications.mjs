@@ -75,7 +75,7 @@ export class Notifications {
     const since = Date.now();
     // `late` does not tell the backlog: a short outage makes news late, and a queued old message goes out live.
     const accepts = (/** @type {import("./schema.d.cts").TopicEntryEvent} */ entry) => {
-      const isNews = !entry.own && entry.keep && (entry.author_time_ms ?? since) >= since;
+      const isNews = !entry.own && entry.keep && (entry.sort_time_ms ?? entry.author_time_ms ?? since) >= since;
       if (isNews && (entry.late || Date.now() - (entry.author_time_ms ?? Infinity) > LIVE_MS)) this.#expectMarks(room);
       return isNews;
     };

@@ -4,7 +4,7 @@ import { isTable, requireJson } from "./payload.mjs";
 
 /** @import { CountOptions, HistoryOptions, HistoryPage, MessageFilters } from "./rooms.d.cts" */
 
-export const FILTERS = ["where", "search", "searchFields", "withPerson", "from", "notFrom", "muted", "folded", "unread"];
+export const FILTERS = ["where", "search", "searchFields", "withPerson", "from", "notFrom", "muted", "folded", "unread", "sinceMs", "untilMs"];
 export const COUNT_OPTIONS = ["read", "othersOnly", "by"];
 export const SCAN_MS = 600_000; // A scan of a full history can outlast the usual time-out.
 export const MAX_VALUES = 256; // as many as `where` takes for one field
@@ -56,6 +56,11 @@ export function filtersOf(what, options, others) {
   if (folded) filters.folded = true;
   if ("unread" in Object(options) && typeof unread !== "string" && typeof unread !== "boolean") throw new TypeError("unread must be the name of a mark, or true");
   if (unread || unread === "") filters.unread = unread;
+  for (const name of /** @type {const} */ (["sinceMs", "untilMs"])) {
+    if (!(name in Object(options))) continue;
+    if (!Number.isSafeInteger(options[name]) || Number(options[name]) < 0) throw new TypeError(`${name} must be a Unix time in whole milliseconds, such as date.getTime()`);
+    filters[name] = options[name];
+  }
   return filters;
 }
 

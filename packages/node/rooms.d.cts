@@ -208,6 +208,8 @@ export interface RoomMessage<Data = any> {
   own: boolean;
   /** Unix time in milliseconds, by the author's clock; the same for all members. */
   time: number;
+  /** Only if a public room's history has found it dated in the future: the time at which this node sorts it. Ties go by `time`. */
+  sortTime?: number;
   /** It was sent while this node was away, and has now come from a member's history. */
   late: boolean;
   /** It was sent to this node alone and is stored nowhere; `time` is then that of its arrival. */
@@ -270,6 +272,10 @@ export interface MessageFilters {
   folded?: boolean;
   /** Only the messages of others that this mark of `markRead` does not cover. `true` is the mark `""`, or with `by` the one named like each value. */
   unread?: string | boolean;
+  /** Only messages that are sorted at this Unix time in milliseconds or later: their `sortTime`, or else their `time`. `undefined` is an error. */
+  sinceMs?: number;
+  /** Only messages that are sorted before this time. `undefined` is an error. */
+  untilMs?: number;
 }
 
 export interface MarkOptions {

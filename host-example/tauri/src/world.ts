@@ -34,7 +34,7 @@ export interface Message {
   photo?: SharedFile;
   isEdited?: boolean;
   reactions?: RoomMessage["reactions"];
-  /** When it was written, by the author's clock. */
+  /** When it was written, by the author's clock. If that was in the future: the time at which the sidecar sorts it. */
   ts_ms: number;
   /** Authors number their messages (`seq`), anew with each start of their sidecar (`session`). */
   session?: number;
@@ -152,9 +152,9 @@ export function mute({ muted }: World, topic: string, writer: string, isOn: bool
   return true;
 }
 
-export function messageOf({ id, author, person, toPerson, delivery, data, edited, reactions, time, session, seq }: RoomMessage): Message {
+export function messageOf({ id, author, person, toPerson, delivery, data, edited, reactions, time, sortTime, session, seq }: RoomMessage): Message {
   const content = { ...read(data, Boolean(toPerson)), isEdited: Boolean(edited), reactions };
-  return { id, author, ...(person && { person }), ...(delivery && { delivery }), ...content, ts_ms: time, ...(seq !== null && { session: session!, seq }) };
+  return { id, author, ...(person && { person }), ...(delivery && { delivery }), ...content, ts_ms: sortTime ?? time, ...(seq !== null && { session: session!, seq }) };
 }
 
 /** Gives a message its present content and reactions, if it is among these. */

@@ -167,6 +167,8 @@ class Room(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
     ) -> Messages:
         """Iterate each message once, including your own.
 
@@ -175,7 +177,17 @@ class Room(RoomBase):
         is edited or its reactions change.
         """
         filters = filters_of(
-            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+            where,
+            search,
+            search_fields,
+            with_person,
+            from_,
+            not_from,
+            folded,
+            unread,
+            muted,
+            since_ms,
+            until_ms,
         )
         return Messages(self._node._now(lambda: self._state.messages(past, after, filters)), self._node)
 
@@ -195,6 +207,8 @@ class Room(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
         with_hidden: bool = False,
     ) -> Page:
         """Return the newest stored messages, those before or after a page, or those around a message's id.
@@ -204,10 +218,21 @@ class Room(RoomBase):
         ``from_`` and ``not_from`` list devices or persons, and ``unread`` names a mark of ``mark_read``.
         ``folded`` leaves out edits and reactions, and applies them to their messages.
         ``muted`` is like ``not_from``, but their reactions are not applied either.
+        ``since_ms`` and ``until_ms`` bound ``sort_time``, or else ``time``. The end is not included.
         ``with_hidden`` adds the messages of ``hidden`` persons, marked. Not with ``search`` or ``folded``.
         """
         filters = filters_of(
-            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+            where,
+            search,
+            search_fields,
+            with_person,
+            from_,
+            not_from,
+            folded,
+            unread,
+            muted,
+            since_ms,
+            until_ms,
         )
         filters |= flag("with_hidden", with_hidden)
         return self._node._run(self._state.history(limit, filters, before=before, after=after, around=around))
@@ -228,6 +253,8 @@ class Room(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
     ) -> int: ...
 
     @overload
@@ -246,6 +273,8 @@ class Room(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
     ) -> dict[str, int]: ...
 
     def count(
@@ -263,6 +292,8 @@ class Room(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
     ) -> int | dict[str, int]:
         """Count the stored messages that pass the filters of ``history``.
 
@@ -270,7 +301,17 @@ class Room(RoomBase):
         With ``by``, a field whose values ``where`` lists, return the number for each value.
         """
         filters = filters_of(
-            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+            where,
+            search,
+            search_fields,
+            with_person,
+            from_,
+            not_from,
+            folded,
+            unread,
+            muted,
+            since_ms,
+            until_ms,
         )
         if by is not None:
             return self._node._run(self._state.count_by(by, filters, read, others_only))
@@ -288,10 +329,23 @@ class Room(RoomBase):
         not_from: Senders = LEFT_OUT,
         muted: Senders = LEFT_OUT,
         folded: bool = True,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
     ) -> int:
         """Count the messages of others that a mark does not cover, by default without edits and reactions."""
+        name = mark_of(mark)
         filters = filters_of(
-            where, search, search_fields, with_person, from_, not_from, folded, mark_of(mark), muted
+            where,
+            search,
+            search_fields,
+            with_person,
+            from_,
+            not_from,
+            folded,
+            name,
+            muted,
+            since_ms,
+            until_ms,
         )
         return self._node._run(self._state.count(filters))
 

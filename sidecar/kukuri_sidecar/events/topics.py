@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from msgspec import Meta
+from msgspec import UNSET, Meta, UnsetType
 
 from kukuri_sidecar.common_types import (
     EndpointIdHex,
@@ -12,6 +12,7 @@ from kukuri_sidecar.common_types import (
     NeighborDownReason,
     PersonOf,
     Role,
+    SortTime,
     TopicIdHex,
     TopicState,
 )
@@ -164,6 +165,7 @@ class TopicMessageEvent(Event, tag="topic.message"):
         ),
     ]
     person: PersonOf
+    sort_time_ms: SortTime | UnsetType = UNSET
 
 
 class TopicGapEvent(Event, tag="topic.gap"):

@@ -26,7 +26,7 @@ QUIET_S = 0.3  # Missed messages are printed when none has come for this long.
 STALLED_S = 5.0  # The stored messages are taken to be complete when the cursor is silent for this long.
 CURSOR_NAME = "chat"
 PRIVATE: Json = {"with_person": True}
-_Key = tuple[int, int, str]
+_Key = tuple[int, int, int, str]
 
 
 class Screen(Protocol):
@@ -112,11 +112,11 @@ class ChatHistory:
         with self._lock:
             self._show_missed()
             if self._older is None:
-                shown, floor = {key[2] for key in self._newest}, min(self._newest, default=(0,))[0]
+                shown, floor = {key[-1] for key in self._newest}, min(self._newest, default=(0,))[0]
                 self._older = (
                     one
                     for one in self._stored()
-                    if one["author_time_ms"] <= floor and one["message_id"] not in shown
+                    if _times(one)[0] <= floor and one["message_id"] not in shown
                 )
             page = list(
                 islice((one for one in self._older if one["message_id"] not in self._gone), PAGE_MESSAGES)
@@ -220,7 +220,7 @@ class ChatHistory:
         self._missed[message["message_id"]] = message
         if self._has_pages:
             heapq.heappush(self._newest, _key(message))
-            oldest = heapq.heappop(self._newest)[2] if len(self._newest) > PAGE_MESSAGES else None
+            oldest = heapq.heappop(self._newest)[-1] if len(self._newest) > PAGE_MESSAGES else None
             if oldest in self._missed:
                 del self._missed[oldest]
                 self._hidden, self._older = self._hidden + 1, None
@@ -263,13 +263,17 @@ def _status(synced: Json) -> str:
     )
 
 
+def _times(message: Json) -> tuple[int, int]:
+    return message.get("sort_time_ms", message["author_time_ms"]), message["author_time_ms"]
+
+
 def _key(message: Json) -> _Key:
-    return message["author_time_ms"], message["author_seq"], message["message_id"]
+    return *_times(message), message["author_seq"], message["message_id"]
 
 
 def in_authors_order(messages: Iterable[Json]) -> list[Json]:
     """Sort by time, but keep each author's messages in sequence even if the author's clock was set back."""
-    by_time = sorted(messages, key=lambda message: (message["author_time_ms"], message["author"]))
+    by_time = sorted(messages, key=lambda message: (*_times(message), message["author"]))
     sessions: dict[tuple[str, int], list[Json]] = defaultdict(list)
     for message in sorted(by_time, key=lambda message: -message["author_seq"]):
         sessions[message["author"], message["author_session"]].append(message)

@@ -159,6 +159,8 @@ class AsyncRoom(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
     ) -> AsyncMessages:
         """Iterate each message once, including your own.
 
@@ -167,7 +169,17 @@ class AsyncRoom(RoomBase):
         is edited or its reactions change.
         """
         filters = filters_of(
-            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+            where,
+            search,
+            search_fields,
+            with_person,
+            from_,
+            not_from,
+            folded,
+            unread,
+            muted,
+            since_ms,
+            until_ms,
         )
         return AsyncMessages(self._node._now(lambda: self._state.messages(past, after, filters)), self._node)
 
@@ -187,6 +199,8 @@ class AsyncRoom(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
         with_hidden: bool = False,
     ) -> Page:
         """Return the newest stored messages, those before or after a page, or those around a message's id.
@@ -196,10 +210,21 @@ class AsyncRoom(RoomBase):
         ``from_`` and ``not_from`` list devices or persons, and ``unread`` names a mark of ``mark_read``.
         ``folded`` leaves out edits and reactions, and applies them to their messages.
         ``muted`` is like ``not_from``, but their reactions are not applied either.
+        ``since_ms`` and ``until_ms`` bound ``sort_time``, or else ``time``. The end is not included.
         ``with_hidden`` adds the messages of ``hidden`` persons, marked. Not with ``search`` or ``folded``.
         """
         filters = filters_of(
-            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+            where,
+            search,
+            search_fields,
+            with_person,
+            from_,
+            not_from,
+            folded,
+            unread,
+            muted,
+            since_ms,
+            until_ms,
         )
         filters |= flag("with_hidden", with_hidden)
         return await self._node._run(
@@ -222,6 +247,8 @@ class AsyncRoom(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
     ) -> int: ...
 
     @overload
@@ -240,6 +267,8 @@ class AsyncRoom(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
     ) -> dict[str, int]: ...
 
     async def count(
@@ -257,6 +286,8 @@ class AsyncRoom(RoomBase):
         muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
     ) -> int | dict[str, int]:
         """Count the stored messages that pass the filters of ``history``.
 
@@ -264,7 +295,17 @@ class AsyncRoom(RoomBase):
         With ``by``, a field whose values ``where`` lists, return the number for each value.
         """
         filters = filters_of(
-            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+            where,
+            search,
+            search_fields,
+            with_person,
+            from_,
+            not_from,
+            folded,
+            unread,
+            muted,
+            since_ms,
+            until_ms,
         )
         if by is not None:
             return await self._node._run(self._state.count_by(by, filters, read, others_only))
@@ -282,10 +323,23 @@ class AsyncRoom(RoomBase):
         not_from: Senders = LEFT_OUT,
         muted: Senders = LEFT_OUT,
         folded: bool = True,
+        since_ms: int = LEFT_OUT,
+        until_ms: int = LEFT_OUT,
     ) -> int:
         """Count the messages of others that a mark does not cover, by default without edits and reactions."""
+        name = mark_of(mark)
         filters = filters_of(
-            where, search, search_fields, with_person, from_, not_from, folded, mark_of(mark), muted
+            where,
+            search,
+            search_fields,
+            with_person,
+            from_,
+            not_from,
+            folded,
+            name,
+            muted,
+            since_ms,
+            until_ms,
         )
         return await self._node._run(self._state.count(filters))
 

@@ -75,7 +75,8 @@ class NotificationsState:
 
         def accepts(entry: Json) -> bool:
             # `late` does not tell the backlog: an outage makes news late, and a queued message goes out live.
-            is_new = entry["author_time_ms"] is None or entry["author_time_ms"] >= since_ms
+            time_ms = entry.get("sort_time_ms", entry["author_time_ms"])
+            is_new = time_ms is None or time_ms >= since_ms
             if is_news := bool(is_new and entry["keep"] and not entry["own"]):
                 marks.expect(entry)
             return is_news

@@ -63,6 +63,8 @@ class Message:
     """From a folded loop: it is no new message, but was edited or its reactions have changed."""
     hidden: bool = False
     """With ``with_hidden``: an admin has hidden its author's messages."""
+    sort_time: int | None = None
+    """If a public room's history has found it dated in the future: the time at which this node sorts it."""
 
 
 @dataclass(frozen=True)
@@ -208,6 +210,7 @@ def message_of(told: Json, own_id: str, position: str | None) -> Message:
         ),
         changed=told.get("changed", False),
         hidden=told.get("hidden", False),
+        sort_time=told.get("sort_time_ms"),
     )
 
 

@@ -4,6 +4,7 @@
 - ``topic_history.py`` connects one topic's store to delivery and to ``proto.history``.
 - ``store.py`` reads the rows. ``ledger.py`` changes them, and ``retention.py`` chooses what goes.
 - ``saver.py`` adds the files of version 1 (``old_files.py``) to what is imported.
+- ``placing.py`` gives public messages that are dated ahead another time, and ``places.py`` sorts by it.
 - ``folding.py`` has the form of edits and reactions.
 - ``queries`` answers questions about the stored messages, and ``timeline`` builds on it. Of the files here,
   only the service imports those two.

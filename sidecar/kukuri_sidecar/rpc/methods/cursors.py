@@ -23,7 +23,7 @@ class FollowParams(FilterParams, kw_only=True):
 
     past: Annotated[bool, Meta(description="true: the stored messages come first, oldest first.")] = False
     after: Annotated[
-        Annotated[str, Meta(max_length=256)] | None,
+        Annotated[str, Meta(max_length=512)] | None,
         Meta(description="The `position` of the last entry that was handled, also in an earlier run."),
     ] = None
     name: Annotated[

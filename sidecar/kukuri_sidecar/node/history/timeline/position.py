@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.errors import DecodeError
 
-_POSITION = r"(\d{1,18})\.(\d{1,18})(?:\.([pb])([1-9]\d{0,17})\.((?:[0-9a-f]{92})?))?(?:\.c(\d{1,18}))?"
+_POSITION = r"(\d{1,18})\.(\d{1,18})(?:\.([pb])([1-9]\d{0,17})\.((?:[0-9a-f]{92}){0,2}))?(?:\.c(\d{1,18}))?"
 
 
 class Position(Struct):
@@ -17,7 +17,7 @@ class Position(Struct):
     live: int = 0
     sorted: int = 0
     # While ``until`` is set, the rows after ``sorted`` up to it are being passed by time, and those up to the
-    # position ``at`` are done. These are all rows if ``is_past``, and otherwise the sorted ones.
+    # turn ``at`` are done. These are all rows if ``is_past``, and otherwise the sorted ones.
     until: int = 0
     at: bytes = b""
     is_past: bool = False
