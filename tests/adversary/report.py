@@ -18,6 +18,7 @@ from pathlib import Path
 
 import anyio
 
+from adversary import future_dates
 from adversary.arena import BACK_WITHIN_S, Conditions, Outcome, trial
 from adversary.gang import PROOF_BITS
 from adversary.histories import LIES
@@ -266,6 +267,8 @@ async def run(options: argparse.Namespace) -> list[str]:
                     is_over = anyio.Event()
                     tasks.start_soon(show, row, victim, options.seconds, is_over, failed)
                     await is_over.wait()
+    if options.victim != RUST and any(part in future_dates.NAME for part in options.only or [""]):
+        failed += await future_dates.show()
     return failed
 
 

@@ -87,6 +87,25 @@ def test_badges_and_edits_survive_a_corrected_clock(options, node, tmp_path):
         assert (ada.count(from_=[other.id], folded=True), ada.count(not_from={other.id})) == (4, 1)
 
 
+def test_a_post_from_a_fast_clock_has_a_sort_time_which_the_filters_use(options, node):
+    with Kukuri.open("timeline-test", **options | {"command": with_wrong_clock(7200)}) as other:
+        ada = node.join("fast", history=True)
+        ben = other.join("fast", history=True, peers=[node.call("node.ticket")["ticket"]])
+        ben.send("early")
+        eventually(ada.count, 1)
+        time.sleep(0.01)
+        ada.send("later")
+        later, early = ada.history().messages
+        assert (later.data, later.sort_time) == ("later", None)
+        assert early.sort_time < later.time < early.time
+        assert (ada.unread(until_ms=later.time), ada.unread(since_ms=later.time)) == (1, 0)
+        assert ada.history(until_ms=later.time).messages == [early]
+        assert ada.messages(past=True, since_ms=later.time).get(DEADLINE_S).id == later.id
+        for wrong in (None, time.time(), True, -1):
+            with pytest.raises(TypeError, match="since_ms must be a Unix time"):
+                ada.count(since_ms=wrong)
+
+
 def test_by_takes_any_number_of_values_and_no_missing_value_widens(node):
     room = node.join("values", history=True)
     post, *_ = [room.send({"n": n}).id for n in (1, True, MAX_VALUES - 2, MAX_VALUES - 1)]

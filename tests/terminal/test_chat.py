@@ -181,6 +181,15 @@ def test_the_order_is_the_authors(rows: list[tuple[str, int, int, int]]) -> None
         assert in_authors_order(arrivals) == said
 
 
+def test_a_message_with_a_sort_time_stands_there() -> None:
+    times = [{"sort_time_ms": 0, "author_time_ms": 80}, {"sort_time_ms": 0, "author_time_ms": 90}]
+    said = [
+        {"author": author, "author_session": 1, "author_seq": 1, **one}
+        for author, one in zip("cba", [*times, {"author_time_ms": 10}], strict=True)
+    ]
+    assert in_authors_order(reversed(said)) == said
+
+
 @pytest.mark.long
 def test_members_have_names_and_commands_are_not_sent() -> None:
     with terminal(*CHAT, "--name", "ann") as ann:

@@ -1,7 +1,7 @@
 /** The part of a topic's history that is on the screen: a few pages, which move as the reader scrolls. */
 import type { HistoryOptions, HistoryPage } from "tauri-plugin-kukuri-api";
 
-import { amend, indexFor, type Message, messageOf } from "./world.ts";
+import { amend, compareTimes, indexFor, type Message, messageOf } from "./world.ts";
 
 export const PAGE_MESSAGES = 50;
 export const MAX_PAGES = 10;
@@ -53,11 +53,11 @@ export class Pages {
   /** The pages, and those of the `heard` messages that belong among them: the sidecar may not have these. */
   shown(heard: Message[]): Message[] {
     const stored = this.messages;
-    const from = this.hasOlder ? (stored[0]?.ts_ms ?? 0) : -Infinity;
-    const until = this.hasNewer ? (stored.at(-1)?.ts_ms ?? 0) : Infinity;
+    const [first, last] = [stored[0], stored.at(-1)];
+    const isInside = (one: Message) => (!this.hasOlder || !first || compareTimes(first, one) < 0) && (!this.hasNewer || (last && compareTimes(one, last) < 0));
     const marks = new Map(stored.map(({ id, delivery }) => [id, delivery]));
     const shown = heard
-      .filter(({ id, ts_ms }) => marks.has(id) || (from < ts_ms && ts_ms < until))
+      .filter((one) => marks.has(one.id) || isInside(one))
       .map((one) => (marks.get(one.id) && one.delivery !== "acked" ? { ...one, delivery: marks.get(one.id) } : one));
     const ids = new Set(shown.map(({ id }) => id));
     for (const message of stored) {

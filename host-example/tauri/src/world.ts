@@ -34,8 +34,10 @@ export interface Message {
   photo?: SharedFile;
   isEdited?: boolean;
   reactions?: RoomMessage["reactions"];
-  /** When it was written, by the author's clock. If that was in the future: the time at which the sidecar sorts it. */
+  /** When it was written, by the author's clock. */
   ts_ms: number;
+  /** If that was in the future: the time at which the sidecar sorts it. */
+  sort_ms?: number;
   /** Authors number their messages (`seq`), anew with each start of their sidecar (`session`). */
   session?: number;
   seq?: number;
@@ -153,8 +155,8 @@ export function mute({ muted }: World, topic: string, writer: string, isOn: bool
 }
 
 export function messageOf({ id, author, person, toPerson, delivery, data, edited, reactions, time, sortTime, session, seq }: RoomMessage): Message {
-  const content = { ...read(data, Boolean(toPerson)), isEdited: Boolean(edited), reactions };
-  return { id, author, ...(person && { person }), ...(delivery && { delivery }), ...content, ts_ms: sortTime ?? time, ...(seq !== null && { session: session!, seq }) };
+  const content = { ...read(data, Boolean(toPerson)), isEdited: Boolean(edited), reactions, ...(sortTime !== undefined && { sort_ms: sortTime }) };
+  return { id, author, ...(person && { person }), ...(delivery && { delivery }), ...content, ts_ms: time, ...(seq !== null && { session: session!, seq }) };
 }
 
 /** Gives a message its present content and reactions, if it is among these. */
@@ -245,9 +247,13 @@ export function remember(world: World, topic: string, message: Message): Message
   return dropped.includes(message) ? null : message;
 }
 
+/** Negative if `a` stands before `b` by their times alone. */
+export const compareTimes = (a: Message, b: Message) => (a.sort_ms ?? a.ts_ms) - (b.sort_ms ?? b.ts_ms) || a.ts_ms - b.ts_ms;
+
 /** Messages stand by time, but an author's numbers come first: clocks can be set back, and times can be equal. */
-export function indexFor({ author, session, seq, ts_ms }: Message, messages: Message[]): number {
-  const byTime = messages.findLastIndex((other) => other.ts_ms <= ts_ms) + 1;
+export function indexFor(message: Message, messages: Message[]): number {
+  const { author, session, seq } = message;
+  const byTime = messages.findLastIndex((other) => compareTimes(other, message) <= 0) + 1;
   if (seq === undefined) return byTime;
   const isSameSession = (other: Message) => other.author === author && other.session === session;
   const previous = messages.findLastIndex((other) => isSameSession(other) && other.seq! < seq);

@@ -32,6 +32,12 @@ test("only a file that fits into a page is a picture", () => {
   assert.deepEqual(photos, [PHOTO_BYTES - 1, PHOTO_BYTES, undefined, undefined]);
 });
 
+test("a post that is dated ahead stands where the sidecar sorts it", () => {
+  const world = emptyWorld();
+  for (const one of [{ ...message("3", 9001), sortTime: 5 }, message("4", 6), { ...message("2", 9000), sortTime: 5 }, message("1", 5)]) hear(world, TOPIC, one);
+  assert.deepEqual(world.messages[TOPIC]?.map(({ id }) => id), ["1", "2", "3", "4"]);
+});
+
 test("what is told again after a reload is no news", () => {
   const world = emptyWorld();
   hear(world, TOPIC, message("1"));

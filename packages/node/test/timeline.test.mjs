@@ -219,8 +219,30 @@ test("filters choose proven senders and look inside lists, and no undefined valu
   assert.deepEqual([unreadStore(null, undefined, { from: undefined }).getSnapshot().data, await ada.unread()], [0, 1]);
 });
 
-test("a list at its newest end shows a live message behind 51 from a fast clock", LIMIT, async (t) => {
+test("in a public room, 51 messages from a fast clock stand where they came", LIMIT, async (t) => {
   const node = await open({ ephemeral: true, command: [python, join(REPOSITORY, "tests/peers/wrong_clock.py"), "7200"] });
+  t.after(() => node.close());
+  const [ada, fast] = await publicPair(t, {}, node);
+  await Promise.all(range(0, 51).map((text) => fast.send({ text })));
+  await eventually(() => ada.count(), 51);
+  const lists = [mount(t, useMessages, ada), mount(t, useMessages, ada, FOLDED), mount(t, useMessages, [ada])];
+  const allShow = (expected) => eventually(() => lists.map((list) => texts(list().data)), lists.map(() => expected));
+  await allShow(range(1, 51));
+  await sleep(2); // A placed message follows the others of its millisecond.
+  await ada.send({ text: "mine" });
+  await allShow([...range(1, 51), "mine"]);
+  await Promise.all(lists.map((list) => list().loadOlder()));
+  await allShow([...range(0, 51), "mine"]);
+  const [mine, last] = (await ada.history({ limit: 2 })).messages;
+  assert.ok(!("sortTime" in mine) && last.sortTime < mine.time && mine.time < last.time);
+  assert.deepEqual([await ada.count({ sinceMs: mine.time }), await ada.count({ untilMs: mine.time })], [1, 51]);
+  const since = mount(t, useMessages, ada, { sinceMs: mine.time });
+  await eventually(() => texts(since().data), ["mine"]);
+  for (const sinceMs of [undefined, new Date(), -1, 0.5, "1"]) await assert.rejects(async () => ada.count({ sinceMs }), /sinceMs must be a Unix time/);
+});
+
+test("a list at its newest end shows a live message behind 51 from a clock that is a little fast", LIMIT, async (t) => {
+  const node = await open({ ephemeral: true, command: [python, join(REPOSITORY, "tests/peers/wrong_clock.py"), "55"] });
   t.after(() => node.close());
   const [ada, fast] = await publicPair(t, {}, node);
   await Promise.all(range(0, 51).map((text) => fast.send({ text })));

@@ -21,6 +21,7 @@ from kukuri_client.rooms.queries import (
     flag,
     mark_of,
     mark_params_of,
+    span_of,
 )
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler, Signal
@@ -177,18 +178,8 @@ class Room(RoomBase):
         is edited or its reactions change.
         """
         filters = filters_of(
-            where,
-            search,
-            search_fields,
-            with_person,
-            from_,
-            not_from,
-            folded,
-            unread,
-            muted,
-            since_ms,
-            until_ms,
-        )
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        ) | span_of(since_ms, until_ms)
         return Messages(self._node._now(lambda: self._state.messages(past, after, filters)), self._node)
 
     def history(
@@ -222,18 +213,8 @@ class Room(RoomBase):
         ``with_hidden`` adds the messages of ``hidden`` persons, marked. Not with ``search`` or ``folded``.
         """
         filters = filters_of(
-            where,
-            search,
-            search_fields,
-            with_person,
-            from_,
-            not_from,
-            folded,
-            unread,
-            muted,
-            since_ms,
-            until_ms,
-        )
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        ) | span_of(since_ms, until_ms)
         filters |= flag("with_hidden", with_hidden)
         return self._node._run(self._state.history(limit, filters, before=before, after=after, around=around))
 
@@ -301,18 +282,8 @@ class Room(RoomBase):
         With ``by``, a field whose values ``where`` lists, return the number for each value.
         """
         filters = filters_of(
-            where,
-            search,
-            search_fields,
-            with_person,
-            from_,
-            not_from,
-            folded,
-            unread,
-            muted,
-            since_ms,
-            until_ms,
-        )
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        ) | span_of(since_ms, until_ms)
         if by is not None:
             return self._node._run(self._state.count_by(by, filters, read, others_only))
         return self._node._run(self._state.count(filters, read, others_only))
@@ -333,20 +304,9 @@ class Room(RoomBase):
         until_ms: int = LEFT_OUT,
     ) -> int:
         """Count the messages of others that a mark does not cover, by default without edits and reactions."""
-        name = mark_of(mark)
         filters = filters_of(
-            where,
-            search,
-            search_fields,
-            with_person,
-            from_,
-            not_from,
-            folded,
-            name,
-            muted,
-            since_ms,
-            until_ms,
-        )
+            where, search, search_fields, with_person, from_, not_from, folded, mark_of(mark), muted
+        ) | span_of(since_ms, until_ms)
         return self._node._run(self._state.count(filters))
 
     def mark_read(

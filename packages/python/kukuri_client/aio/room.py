@@ -22,6 +22,7 @@ from kukuri_client.rooms.queries import (
     flag,
     mark_of,
     mark_params_of,
+    span_of,
 )
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler
@@ -169,18 +170,8 @@ class AsyncRoom(RoomBase):
         is edited or its reactions change.
         """
         filters = filters_of(
-            where,
-            search,
-            search_fields,
-            with_person,
-            from_,
-            not_from,
-            folded,
-            unread,
-            muted,
-            since_ms,
-            until_ms,
-        )
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        ) | span_of(since_ms, until_ms)
         return AsyncMessages(self._node._now(lambda: self._state.messages(past, after, filters)), self._node)
 
     async def history(
@@ -214,18 +205,8 @@ class AsyncRoom(RoomBase):
         ``with_hidden`` adds the messages of ``hidden`` persons, marked. Not with ``search`` or ``folded``.
         """
         filters = filters_of(
-            where,
-            search,
-            search_fields,
-            with_person,
-            from_,
-            not_from,
-            folded,
-            unread,
-            muted,
-            since_ms,
-            until_ms,
-        )
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        ) | span_of(since_ms, until_ms)
         filters |= flag("with_hidden", with_hidden)
         return await self._node._run(
             self._state.history(limit, filters, before=before, after=after, around=around)
@@ -295,18 +276,8 @@ class AsyncRoom(RoomBase):
         With ``by``, a field whose values ``where`` lists, return the number for each value.
         """
         filters = filters_of(
-            where,
-            search,
-            search_fields,
-            with_person,
-            from_,
-            not_from,
-            folded,
-            unread,
-            muted,
-            since_ms,
-            until_ms,
-        )
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        ) | span_of(since_ms, until_ms)
         if by is not None:
             return await self._node._run(self._state.count_by(by, filters, read, others_only))
         return await self._node._run(self._state.count(filters, read, others_only))
@@ -327,20 +298,9 @@ class AsyncRoom(RoomBase):
         until_ms: int = LEFT_OUT,
     ) -> int:
         """Count the messages of others that a mark does not cover, by default without edits and reactions."""
-        name = mark_of(mark)
         filters = filters_of(
-            where,
-            search,
-            search_fields,
-            with_person,
-            from_,
-            not_from,
-            folded,
-            name,
-            muted,
-            since_ms,
-            until_ms,
-        )
+            where, search, search_fields, with_person, from_, not_from, folded, mark_of(mark), muted
+        ) | span_of(since_ms, until_ms)
         return await self._node._run(self._state.count(filters))
 
     async def mark_read(

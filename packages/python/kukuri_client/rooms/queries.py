@@ -35,8 +35,6 @@ def filters_of(
     folded: bool = False,
     unread: str | bool = False,
     muted: Senders = LEFT_OUT,
-    since_ms: int = LEFT_OUT,
-    until_ms: int = LEFT_OUT,
 ) -> Json:
     """Return a copy of the filters that are given, as params."""
     params: Json = {}
@@ -72,12 +70,6 @@ def filters_of(
         raise TypeError("unread must be the name of a mark, or True")
     if unread is not False:
         params["unread"] = unread
-    for name, time_ms in (("since_ms", since_ms), ("until_ms", until_ms)):
-        if time_ms is not LEFT_OUT:
-            if isinstance(time_ms, bool) or not isinstance(time_ms, int) or time_ms < 0:
-                example = "int(date.timestamp() * 1000)"
-                raise TypeError(f"{name} must be a Unix time in whole milliseconds, such as {example}")
-            params[name] = time_ms
     require_well_formed(params)
     return params
 
@@ -88,6 +80,18 @@ def _condition(name: str, value: object) -> object:
     if [*value] != ["contains"] or isinstance(value["contains"], Mapping):
         raise TypeError(f'where[{name!r}] must be a value, a list of values, or {{"contains": …}}')
     return {"contains": _condition(name, value["contains"])}
+
+
+def span_of(since_ms: int, until_ms: int) -> Json:
+    """Return the filters by time that are given, as params."""
+    params: Json = {}
+    for name, time_ms in (("since_ms", since_ms), ("until_ms", until_ms)):
+        if time_ms is not LEFT_OUT:
+            if isinstance(time_ms, bool) or not isinstance(time_ms, int) or time_ms < 0:
+                example = "int(date.timestamp() * 1000)"
+                raise TypeError(f"{name} must be a Unix time in whole milliseconds, such as {example}")
+            params[name] = time_ms
+    return params
 
 
 def flag(name: str, value: bool) -> Json:

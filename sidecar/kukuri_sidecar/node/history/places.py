@@ -30,7 +30,8 @@ _AFTER_ALL = b"\xff" * (POSITION_BYTES - TIME_BYTES)
 _IN_RANGE = "(time, position) >= (?, ?) AND (time, position) < (?, ?)"
 _ADD = f"""INSERT INTO placed SELECT new.flags >> {TIME_SHIFT}, new.position, new.arrival,
         new.flags & {MOVED}, length(new.envelope) WHERE new.flags & {PLACED};
-    UPDATE placed_edge SET position = new.position WHERE position < new.position AND NOT new.flags & {PLACED};"""
+    UPDATE placed_edge SET position = new.position
+        WHERE position < new.position AND NOT new.flags & {PLACED};"""
 _REMOVE = f"DELETE FROM placed WHERE time = old.flags >> {TIME_SHIFT} AND position = old.position;"
 _TABLES = (
     "CREATE TABLE placed (time INT, position BLOB, arrival INT, moved INT, size INT, "
@@ -138,7 +139,8 @@ class Places:
         read = f"""SELECT position, flags FROM entries INDEXED BY by_position
                 WHERE kind IN (0, 1) AND position > ? AND position <= ?
             UNION ALL SELECT position, flags FROM entries NOT INDEXED WHERE arrival > ?
-            UNION ALL SELECT position, time << {TIME_SHIFT} | {PLACED} FROM placed WHERE {_IN_RANGE} LIMIT ?"""
+            UNION ALL SELECT position, time << {TIME_SHIFT} | {PLACED} FROM placed
+                WHERE {_IN_RANGE} LIMIT ?"""
         bounds = (*_columns(place + b"\0"), *_columns(up_to + b"\0"))
         found = [place_of(*one) for one in self._read(read, (place, up_to, arrival, *bounds, limit + 1))]
         return [one for one in found if one <= up_to] if len(found) <= limit else None
@@ -147,7 +149,7 @@ class Places:
         """Return the times of those saved rows that are placed."""
         read = f"""SELECT arrival, flags >> {TIME_SHIFT} FROM entries
             WHERE arrival IN (SELECT value FROM json_each(?)) AND flags & {PLACED}"""
-        return {arrival: time_ms for arrival, time_ms in self._read(read, (str(list(arrivals)),))}
+        return dict(self._read(read, (str(list(arrivals)),)))
 
     def flags_of(self, position: bytes) -> int:
         """Return the flags that say where the message at a position is sorted."""

@@ -101,6 +101,7 @@ class Placing:
     # --- stored messages -----------------------------------------------------------------------------------
 
     def _correct(self) -> Steps[None]:
+        begun_ms = self._store.wall_ms()  # All steps give this time, so that the dates keep their order.
         while True:
             now_ms, witnessed_ms = self._store.wall_ms(), self._witnessed_ms()
             is_confirmed = witnessed_ms is not None and witnessed_ms <= now_ms + EARLY_MS
@@ -109,7 +110,7 @@ class Placing:
                 yield from self._undo(until_ms)
             elif is_confirmed and not self._is_slow and self._has_future(now_ms):
                 self._places.are_used = True
-                yield from self._commit(partial(_place_stored, now_ms))
+                yield from self._commit(partial(_place_stored, now_ms, min(begun_ms, now_ms)))
             else:
                 return
 
@@ -143,7 +144,7 @@ class Placing:
         store.revisions.void()
 
 
-def _place_stored(now_ms: int, ledger: Ledger) -> None:
+def _place_stored(now_ms: int, at_ms: int, ledger: Ledger) -> None:
     """Take a step through the messages that are sorted in the future, from the last one down."""
     low = position_at(now_ms + EARLY_MS + 1)
     dated = ledger.stubs(
@@ -157,7 +158,7 @@ def _place_stored(now_ms: int, ledger: Ledger) -> None:
     for one in stubs + ledger.stubs(ahead, now_ms + EARLY_MS, STEP_ROWS - len(stubs)):
         is_ageless = one.flags & SORTED and time_of(one.position) > now_ms + AHEAD_MS
         # Arrival numbers begin at the time in microseconds at which the history was opened.
-        time_ms = min(now_ms, one.arrival // 1000) if is_ageless else now_ms
+        time_ms = min(at_ms, one.arrival // 1000) if is_ageless else at_ms
         changes.append((placed_at(time_ms) | MOVED, one.arrival))
     ledger.sql.executemany(_SET, changes)
     edge = dated[-1].position if len(dated) == STEP_ROWS else low[:TIME_BYTES]
