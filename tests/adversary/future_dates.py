@@ -29,7 +29,7 @@ from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.reconcile import Kind
 from node.history.stores import inline_writer, settle
-from peers.sidecar import LOCAL, Json, Sidecar, sidecar
+from peers.sidecar import LOOPBACK, Json, Sidecar, sidecar
 
 NAME = "a flood of future dates"
 TOPIC = TopicId(b"f" * 32)
@@ -70,13 +70,14 @@ async def attack(*, frozen: bool) -> dict[str, float]:
 
         async def start(name: str, *others: Sidecar) -> Sidecar:
             host = await stack.enter_async_context(sidecar(frozen=frozen))
-            await host.call("initialize", api_version=1, data_dir=str(folder / name), config=LOCAL)
+            await host.call("initialize", api_version=1, data_dir=str(folder / name), config=LOOPBACK)
             host.info = await host.call("node.info")
             await host.join(topic, *(one.address for one in others), **KEEP)
             return host
 
         async def write(count: int) -> None:
-            await author.publish_batch(topic, [b'{"text": "hello"}'] * count, if_isolated="queue")
+            for _ in range(count):
+                await author.publish(topic, b'{"text": "hello"}', if_isolated="queue")
 
         await anyio.to_thread.run_sync(write_flood, folder / "stranger")
         reader = await start("reader")

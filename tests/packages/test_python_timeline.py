@@ -106,6 +106,17 @@ def test_a_post_from_a_fast_clock_has_a_sort_time_which_the_filters_use(options,
                 ada.count(since_ms=wrong)
 
 
+def test_a_fetched_post_from_next_year_notifies_no_newcomer(options):
+    fast = options | {"command": with_wrong_clock(365 * 86_400)}
+    with Kukuri.open("timeline-test", **fast) as other, Kukuri.open("timeline-test", **options) as new:
+        ben, news = other.join("year", history="forever"), new.notifications()
+        ben.send("old")
+        ada = new.join("year", history="forever", peers=[other.call("node.ticket")["ticket"]])
+        eventually(lambda: [one.sort_time for one in ada.history().messages], [0])
+        ben.send("live")
+        assert news.get(DEADLINE_S)[1].data == "live"
+
+
 def test_by_takes_any_number_of_values_and_no_missing_value_widens(node):
     room = node.join("values", history=True)
     post, *_ = [room.send({"n": n}).id for n in (1, True, MAX_VALUES - 2, MAX_VALUES - 1)]

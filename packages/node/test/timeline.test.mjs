@@ -256,6 +256,18 @@ test("a list at its newest end shows a live message behind 51 from a clock that 
   await allShow(["mine", ...range(0, 51)]);
 });
 
+test("a fetched post from next year notifies no newcomer", LIMIT, async (t) => {
+  const fast = await open({ ephemeral: true, command: [python, join(REPOSITORY, "tests/peers/wrong_clock.py"), String(365 * 86_400)] });
+  const node = await open({ ephemeral: true });
+  t.after(() => Promise.all([fast.close(), node.close()]));
+  const [ben, news] = [await fast.join("year", { history: "forever" }), node.notifications()];
+  await ben.send("old");
+  const ada = await node.join("year", { history: "forever", peers: [(await fast.call("node.ticket")).ticket] });
+  await eventually(async () => (await ada.history()).messages.map(({ sortTime }) => sortTime), [0]);
+  await ben.send("live");
+  assert.equal((await news.next()).value.message.data, "live");
+});
+
 test("what was live before an absence leaves no hole in the list", LIMIT, async (t) => {
   const [ada, ben] = await publicPair(t);
   const list = mount(t, useMessages, ada, { pageSize: 2 });

@@ -181,7 +181,7 @@ async def test_stored_posts_are_placed_once_a_neighbour_confirms_our_clock(villa
     assert (await room.sort_times())[1] <= opened_ms
     resumed = room.resume(room.entries(cursor)[2].position)
     await anyio.sleep(1)
-    assert room.passed(resumed) == room.passed(cursor)[3:], "a saved position skips nothing"
+    assert room.passed(resumed) == [*room.passed(cursor)[3:], 12], "a saved position skips nothing"
 
 
 async def test_what_our_fast_clock_has_let_in_or_placed_ahead_is_placed_after_its_correction(village):
