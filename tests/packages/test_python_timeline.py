@@ -106,12 +106,14 @@ def test_a_post_from_a_fast_clock_has_a_sort_time_which_the_filters_use(options,
                 ada.count(since_ms=wrong)
 
 
-def test_a_fetched_post_from_next_year_notifies_no_newcomer(options):
-    fast = options | {"command": with_wrong_clock(365 * 86_400)}
-    with Kukuri.open("timeline-test", **fast) as other, Kukuri.open("timeline-test", **options) as new:
-        ben, news = other.join("year", history="forever"), new.notifications()
-        ben.send("old")
-        ada = new.join("year", history="forever", peers=[other.call("node.ticket")["ticket"]])
+def test_a_fetched_post_from_next_year_notifies_no_newcomer(options, node):
+    ben, peers = node.join("year", history="forever"), [node.call("node.ticket")["ticket"]]
+    with Kukuri.open("timeline-test", **options | {"command": with_wrong_clock(365 * 86_400)}) as fast:
+        fast.join("year", history="forever", peers=peers).send("old")
+        eventually(ben.count, 1)
+    with Kukuri.open("timeline-test", **options) as new:
+        news = new.notifications()
+        ada = new.join("year", history="forever", peers=peers)
         eventually(lambda: [one.sort_time for one in ada.history().messages], [0])
         ben.send("live")
         assert news.get(DEADLINE_S)[1].data == "live"

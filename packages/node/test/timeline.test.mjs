@@ -260,9 +260,14 @@ test("a fetched post from next year notifies no newcomer", LIMIT, async (t) => {
   const fast = await open({ ephemeral: true, command: [python, join(REPOSITORY, "tests/peers/wrong_clock.py"), String(365 * 86_400)] });
   const node = await open({ ephemeral: true });
   t.after(() => Promise.all([fast.close(), node.close()]));
-  const [ben, news] = [await fast.join("year", { history: "forever" }), node.notifications()];
-  await ben.send("old");
-  const ada = await node.join("year", { history: "forever", peers: [(await fast.call("node.ticket")).ticket] });
+  const ben = await benNode.join("year", { history: "forever" });
+  t.after(() => end(ben));
+  const options = { history: "forever", peers: [(await benNode.call("node.ticket")).ticket] };
+  await (await fast.join("year", options)).send("old");
+  await eventually(() => ben.count(), 1);
+  await fast.close();
+  const news = node.notifications();
+  const ada = await node.join("year", options);
   await eventually(async () => (await ada.history()).messages.map(({ sortTime }) => sortTime), [0]);
   await ben.send("live");
   assert.equal((await news.next()).value.message.data, "live");

@@ -264,7 +264,8 @@ def _status(synced: Json) -> str:
 
 
 def _times(message: Json) -> tuple[int, int]:
-    return message.get("sort_time_ms", message["author_time_ms"]), message["author_time_ms"]
+    date_ms: int = message["author_time_ms"]
+    return message.get("sort_time_ms", date_ms), date_ms
 
 
 def _key(message: Json) -> _Key:

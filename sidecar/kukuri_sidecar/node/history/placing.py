@@ -11,19 +11,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kukuri_sidecar.node.history.ledger import SORTED, Ledger
 from kukuri_sidecar.node.history.places import MOVED, OTHER_FLAGS, PLACED, placed_at
 from kukuri_sidecar.node.history.steps import Background, Steps
+from kukuri_sidecar.node.history.store import HistoryStore
+from kukuri_sidecar.node.replication.local_copy import LocalCopy
 from kukuri_sidecar.proto.history.limits import AHEAD_MS
 from kukuri_sidecar.proto.history.store import END
 from kukuri_sidecar.wire.history import TIME_BYTES, position_at, time_of
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import Kind
-
-if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.topic_history import TopicHistory
 
 EARLY_MS = 60_000  # Ours: twice what delivery lets a date be ahead of its author's clock.
 STEP_ROWS = 1_000  # One transaction moves so many rows, so that it blocks for a few ms at most.
@@ -34,10 +32,16 @@ _SET = f"UPDATE entries SET flags = flags & {OTHER_FLAGS} | ? WHERE arrival = ?"
 class Placing:
     """A part of a public topic's history. ``clock_ms`` returns the time that a peer has told, if any."""
 
-    def __init__(self, history: TopicHistory, clock_ms: Callable[[EndpointId], int | None]) -> None:
-        self._history, self._store, self._clock_ms = history, history.store, clock_ms
-        self._places, self._work = history.store.places, Background(history)
-        self._last_at_start = history.store.last
+    def __init__(
+        self,
+        history: LocalCopy,
+        store: HistoryStore,
+        save: Callable[[], None],
+        clock_ms: Callable[[EndpointId], int | None],
+    ) -> None:
+        self._topic, self._store, self._save, self._clock_ms = history.topic, store, save, clock_ms
+        self._places, self._work = store.places, Background(history)
+        self._last_at_start = store.last
         self._is_slow = False
         self._must_undo_until_ms = 0
         self._closest: tuple[int, bytes] | None = None  # The least lead of a placed message, and its author.
@@ -78,7 +82,7 @@ class Placing:
 
     def _witnessed_ms(self, but: bytes = b"") -> int | None:
         """Return the latest time that more than half of the neighbours' clocks have reached."""
-        clocks = (self._clock_ms(one) for one in self._history.topic.join.neighbors if one != but)
+        clocks = (self._clock_ms(one) for one in self._topic.join.neighbors if one != but)
         known = sorted(one for one in clocks if one is not None)
         return known[(len(known) - 1) // 2] if known else None
 
@@ -89,8 +93,12 @@ class Placing:
             return self._fetched_ms
         # Such a message may be of any age, and would otherwise greet every newcomer.
         if self._held_ms is None or self._held_ms > now_ms:
-            placed = self._places.between(b"", position_at(now_ms + 1), 1, ascending=False)
-            self._held_ms = max([self._history.newest_ms(now_ms), *(time_of(one.place) for one in placed)])
+            end = position_at(now_ms + 1)
+            newest = (
+                *self._store.sizes(Kind.MESSAGE, b"", end, 1),
+                *self._places.between(b"", end, 1, ascending=False),
+            )
+            self._held_ms = max((time_of(one[0]) for one in newest), default=0)
         return self._held_ms
 
     def _prove_slow(self, now_ms: int) -> None:
@@ -125,11 +133,11 @@ class Placing:
         while self._places.are_used and (some := self._places.between(low, END, STEP_ROWS, ascending=True)):
             low = some[-1].place + b"\0"
             recent = (one for one in some if one.is_moved or one.arrival > self._last_at_start)
-            if wrong := [(0, one.arrival) for one in recent if time_of(one.position) <= until_ms]:
-                yield from self._commit(lambda ledger, rows=wrong: ledger.sql.executemany(_SET, rows))
+            if wrong := [one.arrival for one in recent if time_of(one.position) <= until_ms]:
+                yield from self._commit(partial(_unplace, wrong))
             yield 0
 
-    def _commit(self, change: Callable[[Ledger], object]) -> Steps[None]:
+    def _commit(self, change: Callable[[Ledger], None]) -> Steps[None]:
         store, ran = self._store, []
 
         def chore(ledger: Ledger, _: object) -> None:
@@ -137,11 +145,15 @@ class Placing:
             ran.append(store.totals)
 
         store.add_chore(chore)
-        self._history.save()
+        self._save()
         # The totals are replaced when a commit is reported.
         while not ran or ran[-1] is store.totals:
             yield 0
         store.revisions.void()
+
+
+def _unplace(arrivals: list[int], ledger: Ledger) -> None:
+    ledger.sql.executemany(_SET, [(0, one) for one in arrivals])
 
 
 def _place_stored(now_ms: int, at_ms: int, ledger: Ledger) -> None:
