@@ -94,11 +94,9 @@ class Placing:
         # Such a message may be of any age, and would otherwise greet every newcomer.
         if self._held_ms is None or self._held_ms > now_ms:
             end = position_at(now_ms + 1)
-            newest = (
-                *self._store.sizes(Kind.MESSAGE, b"", end, 1),
-                *self._places.between(b"", end, 1, ascending=False),
-            )
-            self._held_ms = max((time_of(one[0]) for one in newest), default=0)
+            dated = [position for position, _ in self._store.sizes(Kind.MESSAGE, b"", end, 1)]
+            placed = [one.place for one in self._places.between(b"", end, 1, ascending=False)]
+            self._held_ms = max(map(time_of, dated + placed), default=0)
         return self._held_ms
 
     def _prove_slow(self, now_ms: int) -> None:
