@@ -1989,6 +1989,10 @@ export interface PeerInfo {
   pinned: boolean;
   /** Setting of `peer.set`, from -100 to 100; included in `score`. */
   weight: number;
+  /** true: public topics neither store nor deliver what it writes. */
+  refused: boolean;
+  /** true: public histories drop its posts only after those of others. */
+  favoured: boolean;
 }
 
 /** The topics need more different peers than `max_peers` allows, so some of them can get no neighbour. Raise `max_peers`, or pause topics. The event is sent once for each value of `max_peers`; `health.get` shows whether the shortage lasts. */
@@ -2069,9 +2073,13 @@ export interface PeerSetParams {
   pinned?: boolean | null;
   /** How much the application values the peer. It is added to its `score`: the peers with the lowest score are disconnected first when `max_peers` is reached. Default: null. */
   weight?: number | null;
+  /** true: erase what this author has written from the histories of all public topics, and neither store nor deliver any more. false: fetch again what the neighbours still hold. Default: null. */
+  refused?: boolean | null;
+  /** true: in public histories that are kept for ever, a flood by others costs this author no post. `refused` wins over it. Default: null. */
+  favoured?: boolean | null;
 }
 
-/** The peer's `blocked`, `pinned` and `weight` values after `peer.set`. */
+/** The peer's settings after `peer.set`. */
 export interface PeerSetResult {
   /** true: every connection with the peer is refused. */
   blocked: boolean;
@@ -2079,6 +2087,10 @@ export interface PeerSetResult {
   pinned: boolean;
   /** Added to the `score` of the peer; 0: neutral. */
   weight: number;
+  /** true: public topics neither store nor deliver what it writes. */
+  refused: boolean;
+  /** true: public histories drop its posts only after those of others. */
+  favoured: boolean;
 }
 
 /** A peer's connection state or path (direct or relayed) has changed. The event is sent at most once per second for each peer and carries the latest state. */
@@ -3884,7 +3896,7 @@ export interface Methods {
   "peer.connect": { params: PeerConnectParams; result: PeerConnectResult };
   /** Close all connections to a peer. */
   "peer.disconnect": { params: PeerDisconnectParams; result: PeerDisconnectResult };
-  /** Block, pin or weight a peer. */
+  /** Block, pin or weight a peer, or refuse or favour an author in public topics. */
   "peer.set": { params: PeerSetParams; result: PeerSetResult };
   /** List the peers that this node knows, connected or not. */
   "peer.list": { params: PeerListParams; result: PeerListResult };

@@ -1841,6 +1841,10 @@ class PeerInfo(TypedDict, total=False):
     """Setting of `peer.set`: never disconnect the peer to make room for others."""
     weight: Required[int]
     """Setting of `peer.set`, from -100 to 100; included in `score`."""
+    refused: Required[bool]
+    """true: public topics neither store nor deliver what it writes."""
+    favoured: Required[bool]
+    """true: public histories drop its posts only after those of others."""
 
 class PeerLimitEvent(EventHeader, total=False):
     """The topics need more different peers than `max_peers` allows, so some of them can get no neighbour. Raise `max_peers`, or pause topics. The event is sent once for each value of `max_peers`; `health.get` shows whether the shortage lasts."""
@@ -1914,15 +1918,23 @@ class PeerSetParams(TypedDict, total=False):
     """true: never disconnect the peer to make room for others, keep it as gossip neighbour, and never ban it. Also ends a ban."""
     weight: int | None
     """How much the application values the peer. It is added to its `score`: the peers with the lowest score are disconnected first when `max_peers` is reached."""
+    refused: bool | None
+    """true: erase what this author has written from the histories of all public topics, and neither store nor deliver any more. false: fetch again what the neighbours still hold."""
+    favoured: bool | None
+    """true: in public histories that are kept for ever, a flood by others costs this author no post. `refused` wins over it."""
 
 class PeerSetResult(TypedDict, total=False):
-    """The peer's `blocked`, `pinned` and `weight` values after `peer.set`."""
+    """The peer's settings after `peer.set`."""
     blocked: Required[bool]
     """true: every connection with the peer is refused."""
     pinned: Required[bool]
     """true: the peer is never disconnected to make room for others."""
     weight: Required[int]
     """Added to the `score` of the peer; 0: neutral."""
+    refused: Required[bool]
+    """true: public topics neither store nor deliver what it writes."""
+    favoured: Required[bool]
+    """true: public histories drop its posts only after those of others."""
 
 class PeerStateEvent(EventHeader, total=False):
     """A peer's connection state or path (direct or relayed) has changed. The event is sent at most once per second for each peer and carries the latest state."""
@@ -3601,7 +3613,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["peer.set"], /, *, timeout_s: float = ..., **params: Unpack[PeerSetParams]
     ) -> PeerSetResult:
-        """Block, pin or weight a peer."""
+        """Block, pin or weight a peer, or refuse or favour an author in public topics."""
     @overload
     def __call__(
         self, method: Literal["peer.list"], /, *, timeout_s: float = ..., **params: Unpack[PeerListParams]
@@ -4093,7 +4105,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["peer.set"], /, *, timeout_s: float = ..., **params: Unpack[PeerSetParams]
     ) -> PeerSetResult:
-        """Block, pin or weight a peer."""
+        """Block, pin or weight a peer, or refuse or favour an author in public topics."""
     @overload
     async def __call__(
         self, method: Literal["peer.list"], /, *, timeout_s: float = ..., **params: Unpack[PeerListParams]

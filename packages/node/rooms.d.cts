@@ -875,6 +875,14 @@ export interface Rooms {
   readonly offline: boolean;
   /** Takes this node off the network, or brings it back. Everything local goes on working. */
   setOffline(offline: boolean): Promise<void>;
+  /** Erases what this author has written from all public rooms, which then neither store nor deliver more. */
+  refuse(author: string): Promise<void>;
+  /** Ends a refusal. What the neighbours still hold is fetched again. */
+  unrefuse(author: string): Promise<void>;
+  /** In public rooms with `history: "forever"`, a flood by others then costs this author no post. */
+  favour(author: string): Promise<void>;
+  /** Treats a favoured author like anybody else again. */
+  unfavour(author: string): Promise<void>;
   /** The listener is called at once, and whenever `offline` changes. Returns a function that removes it. */
   on(name: "offline", listener: (offline: boolean) => void): () => void;
   /** The listener is called soon, and whenever the result of `account.get` changes. */

@@ -1,13 +1,13 @@
 /** Kanoko's topics are rooms: this joins them, and writes what happens in them into the world. */
 import { call, Kukuri } from "tauri-plugin-kukuri-api";
-import type { HistoryParams, JoinOptions, Room, RoomMessage, SharedFile, TopicInfo } from "tauri-plugin-kukuri-api";
+import type { HistoryParams, JoinOptions, PeerListResult, Room, RoomMessage, SharedFile, TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { ignoreEnd } from "./live.ts";
 import { type History, PAGE_MESSAGES, Pages } from "./pages.ts";
 import { obtain, shrink } from "./photos.ts";
 import { Search } from "./search.ts";
 import { Unread } from "./unread.ts";
-import { amend, conversation, FATES, filtersOf, forget, hear, hearNames, hearPrivate, type Message, messageOf, mute, type World } from "./world.ts";
+import { amend, conversation, FATES, filtersOf, forget, hear, hearNames, hearPrivate, hearRefused, type Message, messageOf, mute, type World } from "./world.ts";
 
 const KEY_BYTES = 32;
 /** `history: true` leaves a topic's limits as they are. `chat` uses the default size of a message. */
@@ -45,6 +45,7 @@ export class Talks {
     const node = await Kukuri.open();
     for (const room of await node.remembered({ ...SETTINGS, me: { name: this.name() } })) this.#follow(room);
     await Promise.all(Array.from(this.#rooms.values(), (room) => this.#look(room)));
+    await this.#lookAtRefused();
   }
 
   /** Only the sidecar keeps a private topic's key. */
@@ -97,6 +98,28 @@ export class Talks {
     void this.search?.find(this.search.text);
     void this.turn("refresh");
     return true;
+  }
+
+  /** Erases what somebody has written in all public topics, or fetches it again. */
+  async refuse(author: string, isOn: boolean) {
+    const node = await Kukuri.open();
+    try {
+      await (isOn ? node.refuse(author) : node.unrefuse(author));
+    } finally {
+      await this.#lookAtRefused(); // A failing disk may have saved the refusal all the same.
+    }
+  }
+
+  async #lookAtRefused() {
+    const authors: string[] = [];
+    let cursor: string | null | undefined;
+    do {
+      const page: PeerListResult = await call("peer.list", { cursor });
+      authors.push(...page.peers.filter(({ refused }) => refused).map(({ endpoint_id }) => endpoint_id));
+      cursor = page.cursor;
+    } while (cursor);
+    hearRefused(this.world, authors);
+    this.changed();
   }
 
   /** Renews a conversation's badge. That marks the open one as read. */

@@ -86,6 +86,8 @@ export interface World {
   unread: Record<string, number>;
   /** By topic: the people of a group, and elsewhere the devices, whose messages are hidden. */
   muted: Record<string, string[]>;
+  /** The authors whose messages the sidecar keeps in no public topic. */
+  refused: string[];
   /** Topics in which somebody writes without a signature: their messages are refused. */
   unsigned: Record<string, number>;
   /** Topics in which the sidecar has reported messages that it could not fetch. */
@@ -120,6 +122,7 @@ export const emptyWorld = (): World => ({
   photos: {},
   unread: {},
   muted: {},
+  refused: [],
   unsigned: {},
   gaps: {},
   fates: {},
@@ -152,6 +155,16 @@ export function mute({ muted }: World, topic: string, writer: string, isOn: bool
   if (isOn && others.length >= MAX_MUTED) return false;
   muted[topic] = isOn ? [...others, writer] : others;
   return true;
+}
+
+/** Takes the sidecar's list. The saved messages may hold some that it has erased while this window was closed. */
+export function hearRefused(world: World, authors: string[]) {
+  world.refused = authors;
+  const refused = new Set(authors);
+  for (const { topic_id, access } of world.topics) {
+    const messages = world.messages[topic_id];
+    if (messages && access === "public") world.messages[topic_id] = messages.filter(({ author }) => !refused.has(author));
+  }
 }
 
 export function messageOf({ id, author, person, toPerson, delivery, data, edited, reactions, time, sortTime, session, seq }: RoomMessage): Message {

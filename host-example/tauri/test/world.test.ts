@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { RoomMessage, TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { PHOTO_BYTES } from "../src/photos.ts";
-import { claimedNames, emptyWorld, hear, KEPT_MESSAGES, othersIn, restore, save } from "../src/world.ts";
+import { claimedNames, emptyWorld, hear, hearRefused, KEPT_MESSAGES, othersIn, restore, save } from "../src/world.ts";
 
 const TOPIC = "aa".repeat(32);
 
@@ -16,6 +16,15 @@ function shown(data: unknown) {
   hear(world, TOPIC, message("1", 1, data));
   return world.messages[TOPIC]![0]!;
 }
+
+test("a refusal drops the saved messages of public topics, and of no other", () => {
+  const [world, secret] = [emptyWorld(), "dd".repeat(32)];
+  world.topics = [{ topic_id: TOPIC, access: "public" }, { topic_id: secret, access: "private" }] as TopicInfo[];
+  for (const topic of [TOPIC, secret]) hear(world, topic, message("1"));
+  hear(world, TOPIC, { ...message("2"), author: "ee".repeat(32) });
+  hearRefused(world, ["bb".repeat(32)]);
+  assert.deepEqual([TOPIC, secret].map((topic) => world.messages[topic]!.map(({ id }) => id)), [["2"], ["1"]]);
+});
 
 test("payloads are those of `make chat`; names cannot turn the text around them", () => {
   const { name, text } = shown({ name: "さくら", text: "切符 🎫" });

@@ -151,6 +151,14 @@ export const SETS = {
     ],
     "methods": []
   },
+  "peers": {
+    "commands": [
+      "call"
+    ],
+    "methods": [
+      "peer.set"
+    ]
+  },
   "manage": {
     "commands": [
       "call"

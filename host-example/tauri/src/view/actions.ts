@@ -11,6 +11,7 @@ import { isAdmin, type Message, writerOf } from "../world.ts";
 import { focusComposer, isForInputMethod, MAX_TEXT_CHARS } from "./composer.ts";
 import { retractButton } from "./history.ts";
 import { muteButton } from "./mute.ts";
+import { refuseButton } from "./refuse.ts";
 
 const EMOJIS = ["👍", "❤️", "😄", "🎉", "😢", "🙏"];
 
@@ -33,6 +34,7 @@ export function actions(shell: Shell, topic: string, message: Message, isOwn: bo
     ${mayWrite(shell) ? html`<button class="quiet react" aria-expanded=${isPicking} @click=${pick}>${words.react}</button>` : nothing}
     ${isOwn && mayWrite(shell) && !message.photo ? html`<button class="quiet edit" @click=${edit}>${words.edit}</button>` : nothing}
     ${isOwn ? nothing : muteButton(shell, topic, writerOf(message))}
+    ${isOwn ? nothing : refuseButton(shell, topic, message.author, id)}
     ${(isOwn ? mayWrite(shell) : isAdmin(shell.group)) ? retractButton(shell, topic, id, isOwn) : nothing}
   </div>`;
 }

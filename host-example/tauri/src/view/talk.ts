@@ -15,6 +15,7 @@ import { accessOf, lock } from "./lock.ts";
 import { mutedList } from "./mute.ts";
 import { backLink, partnerHeader } from "./partner.ts";
 import { photo } from "./photo.ts";
+import { refusedList } from "./refuse.ts";
 import { hits, searchField } from "./search.ts";
 
 /** Messages of one author within this time stand under one name. */
@@ -49,7 +50,7 @@ export function talk(shell: Shell, id: string) {
   return html`
     ${topic && person ? partnerHeader(shell, topic, person) : header}
     <div class="tools">${topic && person ? backLink(shell, topic) : topic && !isOut ? kept(shell, topic) : nothing} ${searchField(shell)}</div>
-    ${mutedList(shell, id)} ${hits(shell)}
+    ${mutedList(shell, id)} ${refusedList(shell, id)} ${hits(shell)}
     <div class="messages" role="log" aria-label=${topic?.name ?? id} tabindex="0">
       ${isAlone && topic && !person && !pages?.hasOlder ? alone(shell, topic) : nothing}
       ${isQuiet && (person || others > 0) && topic?.access !== "keeper" ? html`<p class="still">${words.topic.quiet}</p>` : nothing}

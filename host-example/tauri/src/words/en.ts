@@ -208,6 +208,15 @@ export const en = {
     full: "Too many are muted here. Unmute somebody first.",
   },
 
+  refuse: {
+    refuse: "Refuse this author",
+    confirm: "Erase all their posts here?",
+    undo: "Undo",
+    refused: (name: string) => `What ${name} writes is erased from all public topics on this device. To undo this, open the list above the messages.`,
+    undone: (name: string) => `What ${name} has written comes back, as far as other members still have it.`,
+    count: (count: number) => `${people(count)} refused`,
+  },
+
   search: {
     label: "Search this conversation",
     hint: "Search",

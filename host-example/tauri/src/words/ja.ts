@@ -252,6 +252,15 @@ export const ja: Words = {
     full: "ミュートできる人数の上限です。先に誰かのミュートを解除してください。",
   },
 
+  refuse: {
+    refuse: "この投稿者を拒否",
+    confirm: "この人の投稿をすべて消しますか？",
+    undo: "元に戻す",
+    refused: (name) => `${name}さんの投稿を、この端末のすべての公開トピックから消しました。元に戻すには、メッセージの上の一覧を開いてください。`,
+    undone: (name) => `${name}さんの投稿は、ほかのメンバーが持っている分だけ戻ります。`,
+    count: (count) => `${people(count)}を拒否中`,
+  },
+
   search: {
     label: "この会話を検索",
     hint: "検索",

@@ -41,6 +41,7 @@ class Restorer(Service):
         self._peers = peers
         self._topics = topics
         peers.opinions.restore(state.opinions.items())
+        peers.authors.restore(state.authors)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Restore the bans, dial the peers that the application asked for, and rejoin the saved topics."""

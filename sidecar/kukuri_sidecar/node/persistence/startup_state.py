@@ -9,6 +9,7 @@ from msgspec import Struct
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.authors import AuthorLists
 from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.persistence.memory import Memory, RememberedBan
 from kukuri_sidecar.node.storage import identity
@@ -43,6 +44,7 @@ class StartupState(Struct, frozen=True, kw_only=True):
     book: AddressBook
     freshness: Freshness
     opinions: Mapping[EndpointId, Opinion]
+    authors: AuthorLists
     bans: Sequence[RememberedBan]
     dht: Mapping[bool, SavedNode]  # the saved DHT state per address family; the key is True for IPv6
     topics: Sequence[RememberedTopic]

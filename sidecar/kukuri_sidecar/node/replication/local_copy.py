@@ -80,6 +80,9 @@ class LocalCopy(ABC):
     def access_changed(self) -> None:  # noqa: B027 - overriding it is optional
         """Follow who has gone from a group."""
 
+    def follow_hiding(self) -> None:  # noqa: B027 - overriding it is optional
+        """Follow ``topic.access.hidden``."""
+
     def neighbor_up(self, peer: EndpointId) -> None:
         """Start or restart the exchange with a neighbour."""
         self.exchange.neighbor_up(peer, anyio.current_time())

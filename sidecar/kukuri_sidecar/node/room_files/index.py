@@ -199,6 +199,13 @@ class Index:
                 self._delete(topic, name)
         return gone
 
+    def messages_of(self, topic: TopicId, author: bytes) -> list[Found]:
+        """Return some messages of an author that name files, as if an admin had retracted them."""
+        read = """SELECT anchor, position, author FROM anchors JOIN refs USING (topic, anchor)
+            WHERE topic = ? AND anchor BETWEEN ? AND ? GROUP BY anchor LIMIT ?"""
+        found = self._sql(read, topic, MESSAGE + author, MESSAGE + author + b"\xff" * 16, MAX_REFERENCES)
+        return [Found(anchor, position, writer, {}, "moderated") for anchor, position, writer in found]
+
     def knows_files(self, topic: TopicId) -> bool:
         """Return whether a topic has a file, or a message or value that has named one."""
         read = "SELECT 1 FROM anchors WHERE topic = ?1 UNION ALL SELECT 1 FROM files WHERE topic = ?1 LIMIT 1"

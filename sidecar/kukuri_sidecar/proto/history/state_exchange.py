@@ -104,12 +104,6 @@ class StateExchange(HistoryExchange):
             self.retries[peer] = None
             self.retry_at = min(self.retry_at, now + self.retry_s)
 
-    def fetch_again(self, now: float) -> None:
-        """Fetch from all neighbours, as we can now take what we had to refuse."""
-        for peer, partner in self.partners.items():
-            if partner.has_history:
-                self.on_offer(peer, now)
-
     def offer_to(self, peer: EndpointId, now: float) -> None:
         """Schedule another offer to a neighbour."""
         if partner := self.partners.get(peer):
