@@ -124,6 +124,9 @@ bench-timeline: $(CAN_TEST) $(BINARY) ## [ARGS="--messages 20000"]: folded pages
 bench-hiding: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--source --messages 10000"]: hiding 50,000 messages among 100,000, and a tenth of that
 	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/hiding.py $(ARGS)
 
+bench-refusing: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--source --posts 8000"]: erasing 80,000 posts of a refused author, and what another topic notices
+	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/refusing.py $(ARGS)
+
 bench-everyday: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) $(JS_TOOLS) ## [ARGS=--source]: a changed cell, a badge, a count and a mark, in a small room and in one of ten times the size
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/everyday.py $(ARGS)
 

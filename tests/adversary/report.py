@@ -19,6 +19,7 @@ from pathlib import Path
 import anyio
 
 from adversary import future_dates
+from adversary import strangers
 from adversary.arena import BACK_WITHIN_S, Conditions, Outcome, trial
 from adversary.gang import PROOF_BITS
 from adversary.histories import LIES
@@ -269,6 +270,8 @@ async def run(options: argparse.Namespace) -> list[str]:
                     await is_over.wait()
     if options.victim != RUST and any(part in future_dates.NAME for part in options.only or [""]):
         failed += await future_dates.show()
+    if options.victim != RUST:
+        failed += await strangers.show(options.only)
     return failed
 
 

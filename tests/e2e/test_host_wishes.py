@@ -23,6 +23,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 from peers.sidecar import Sidecar, node, sidecar
 
 pytestmark = pytest.mark.anyio
+NO_AUTHOR = {"refused": False, "favoured": False}
 
 
 # --- opinions -------------------------------------------------------------------------------------------
@@ -36,7 +37,7 @@ async def test_a_blocked_peer_is_refused_now_and_after_a_restart(tmp_path: Path)
         async with node(data_dir=profile) as host:
             await meet(topic, host, other)
             opinion = await host.call("peer.set", endpoint_id=other.endpoint_id, blocked=True, weight=-5)
-            assert opinion == {"blocked": True, "pinned": False, "weight": -5}
+            assert opinion == {"blocked": True, "pinned": False, "weight": -5} | NO_AUTHOR
             await other.wait("topic.neighbor_down", topic_id=topic)
             assert await refused(host, "peer_blocked", "peer.connect", peer=other.address) == {
                 "reason": "application"
@@ -50,7 +51,7 @@ async def test_a_blocked_peer_is_refused_now_and_after_a_restart(tmp_path: Path)
         async with node(data_dir=profile) as host:
             await refused(host, "peer_blocked", "peer.connect", peer=other.address)
             opinion = await host.call("peer.set", endpoint_id=other.endpoint_id, blocked=False)
-            assert opinion == {"blocked": False, "pinned": False, "weight": -5}
+            assert opinion == {"blocked": False, "pinned": False, "weight": -5} | NO_AUTHOR
             await host.call("peer.connect", peer=other.address)
 
 
@@ -67,7 +68,7 @@ async def test_what_is_set_for_a_peer_survives_a_kill_right_after_the_answer(tmp
         async with node(data_dir=str(tmp_path)) as host:
             await host.wait("peer.state", endpoint_id=other.endpoint_id, state="connected")
             opinion = await host.call("peer.set", endpoint_id=other.endpoint_id)
-            assert opinion == {"blocked": False, "pinned": True, "weight": 7}
+            assert opinion == {"blocked": False, "pinned": True, "weight": 7} | NO_AUTHOR
         await killed_after("peer.disconnect", endpoint_id=other.endpoint_id, forget=True)
         assert other.endpoint_id not in (tmp_path / "peers.json").read_text()
         await killed_after("peer.set", endpoint_id=other.endpoint_id, blocked=True)

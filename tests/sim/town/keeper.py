@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from kukuri_sidecar.node.servers.enrolled import Terms
 from kukuri_sidecar.node.servers.keeper import Keeper, check_overrides, named
 from kukuri_sidecar.serve import _follow_changes, _say
+from kukuri_sidecar.terminal.keeper_authors import GivenAuthors
 from kukuri_sidecar.terminal.keeper_options import DEFAULTS
 from kukuri_sidecar.terminal.keeper_topics import POLL_S, GivenTopics
 from sim.town.host import machine
@@ -46,11 +47,13 @@ class Served:
     def _say(self, text):
         _say(self._logs, text)
 
-    async def _begin(self, lines, topics, files_bytes, terms, lower, overrides):
+    async def _begin(self, lines, topics, authors, files_bytes, terms, lower, overrides):
         check_overrides(overrides)
         self._write(lines)
         given, sidecar = GivenTopics(str(self.file), [*map(named, topics)]), self.laptop.sidecar
         self._keeper = Keeper(sidecar.node, overrides, files_bytes, self._say)
+        authors.apply(sidecar.node.peers.authors)
+        sidecar.tasks.start_soon(authors.follow, sidecar.node.peers.authors, self._say)
         problems = await self._keeper.start(given.topics, terms, lower)
         for problem in (*self._keeper.warnings, *given.problems, *problems):
             self._say(problem)
@@ -67,6 +70,8 @@ async def serve(
     total=None,
     expire=None,
     lower=None,
+    refuse=None,
+    favour=None,
     **overrides,
 ):
     """Start a laptop as the keeper of these invitations, until it quits or is killed. Raises InvalidConfig.
@@ -77,7 +82,8 @@ async def serve(
     laptop.options = {"defaults": DEFAULTS, "is_server": True} | laptop.options
     served = Served(await laptop.start())
     with laptop._running():
-        await served._begin(lines, topics, files_bytes, Terms(enrol, quota, total, expire), lower, overrides)
+        authors, terms = GivenAuthors(refuse, favour), Terms(enrol, quota, total, expire)
+        await served._begin(lines, topics, authors, files_bytes, terms, lower, overrides)
     return served
 
 

@@ -76,7 +76,7 @@ class Refusals:
         self._work.start(self._run())
 
     async def finish(self) -> None:
-        """Wait until the history has followed, and no erased text is on the disk. Raises StorageError."""
+        """Wait until the history has followed, and its deletions are on the disk. Raises StorageError."""
         history = self._history
         await self._work.finish()
         if self._has_erased:
