@@ -33,7 +33,8 @@ LOG_PAGES = 1_000  # A longer log is checkpointed at once, which keeps each chec
 # A log of additions waits for its checkpoint until it has this size, or so many saves have found nothing new.
 WAITING_LOG_BYTES, IDLE_SAVES = 3 << 20, 10
 CACHED_FILES = 8  # Only the files that were written last, or read last, keep their cache.
-SPARE_PAGES, FREED_PAGES = 256, 4_096  # A file with more free pages gives back so many at each checkpoint.
+# A file with more free pages gives back so many at each checkpoint, which holds up all commits for 20 ms.
+SPARE_PAGES, FREED_PAGES = 256, 1_024
 # Our two connections lock each other for moments. Another program's reader can hold up a checkpoint for long.
 BUSY_MS, CHECKPOINT_BUSY_MS = 250, 20
 
