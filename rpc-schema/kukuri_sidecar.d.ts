@@ -636,7 +636,7 @@ export interface Config {
   enable_pkarr?: boolean;
   /** Find peers and members of topics on the local network, and let them find this node. Default: true. */
   enable_local?: boolean;
-  /** Store in the profile the known peers for 30 days, the settings of `peer.set`, and the members of topics joined with `remember`. Those members and peers connected with `persist` do not expire. Default: true. */
+  /** Store in the profile the known peers for 30 days, blocks, pins and weights, and the members of topics joined with `remember`. Those members and peers connected with `persist` do not expire. Default: true. */
   persist_peers?: boolean;
   /** Maximum number of connected peers. Unless you set it, there are extra places for keepers, the user's other devices, and one member of each private topic that would get none. Default: 50. */
   max_peers?: number;

@@ -602,7 +602,7 @@ class Config(TypedDict, total=False):
     enable_local: bool
     """Find peers and members of topics on the local network, and let them find this node."""
     persist_peers: bool
-    """Store in the profile the known peers for 30 days, the settings of `peer.set`, and the members of topics joined with `remember`. Those members and peers connected with `persist` do not expire."""
+    """Store in the profile the known peers for 30 days, blocks, pins and weights, and the members of topics joined with `remember`. Those members and peers connected with `persist` do not expire."""
     max_peers: int
     """Maximum number of connected peers. Unless you set it, there are extra places for keepers, the user's other devices, and one member of each private topic that would get none."""
     net: NetConfig

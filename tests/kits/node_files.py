@@ -41,6 +41,7 @@ FORKED = {
     "previews",
     "provide",
     "realms",
+    "refusing",
     "requests",
     "restart",
     "rooms",
@@ -57,7 +58,7 @@ FORKED = {
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("changes", "early", "first_catch_up", "moderation", "packaged", "previews", "realms", "tables_edits"),
-    "safe_defaults",
+    *("refusing", "safe_defaults"),
     "secrets",
 }
 SUFFIX = ".test.mjs"

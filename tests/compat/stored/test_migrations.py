@@ -10,15 +10,17 @@ from contextlib import closing
 import anyio
 import pytest
 
-from compat.stored.archives import on_virtual_clock, unpack
+from compat.stored.archives import assert_answers, host_with, on_virtual_clock, unpack
 from e2e.groups import entries, lists, meet, reads, say, shows, synced, texts
 from e2e.hosts import until
 from e2e.kept_files import cached, fetch, listed, naming, save_over
 from e2e.private_messages import has_private
 from kits.backup_kit import night, quiet
 from kits.freed_files import SMALL, given_up, keeps_only
+from kits.public_kit import TOPIC, count
 from kukuri_sidecar.node.backup.restoring import restore
 from peers.sidecar import node
+from sim.town.town import in_town
 
 
 @pytest.fixture
@@ -228,3 +230,32 @@ async def test_what_a_release_has_shown_of_a_hidden_person_is_hidden(tmp_path, o
         await until(has_no_keys, "hidden keys")
         assert (await ben.call("topic.count", topic_id=topic, where={"kind": "post"}))["count"] == 1
         assert len((await ben.call("topic.history", topic_id=topic, with_hidden=True))["messages"]) == 2
+
+
+@in_town
+async def test_a_flooded_public_history_of_0_10_0_opens_whole_and_fetches_what_it_had_given_up(
+    town, tmp_path
+):
+    def opened(name="profile"):
+        return host_with(town, tmp_path / name)
+
+    def permanent():
+        with closing(sqlite3.connect(next(tmp_path.glob("profile/history-*.sqlite2")))) as file:
+            return set(file.execute("SELECT position FROM entries WHERE rank IS NULL"))
+
+    async def has_the_members_posts():
+        return await count(ada, expected["saved"]["member"]) == 10
+
+    expected = unpack("0.10.0-flooded-history", tmp_path, town)
+    before = permanent()
+    for _ in range(2):
+        async with opened() as ada:
+            await assert_answers(ada, expected["answers"])
+    async with opened() as ada, opened("member") as ben:
+        await meet(ben, TOPIC, ada)
+        await until(has_the_members_posts, "the posts below the former floor")
+    assert len(before) > 100
+    assert before <= permanent()
+    async with opened() as ada:
+        await ada.call("peer.set", endpoint_id=expected["saved"]["flooder"], refused=True)
+        assert (await count(ada), await count(ada, ada.endpoint_id)) == (11, 1)

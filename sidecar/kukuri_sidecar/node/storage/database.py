@@ -18,6 +18,7 @@ from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
 from kukuri_sidecar.node.storage.writer import Writer
 
 # Statements for so many rows. Few sizes keep the cache of statements small.
+SHRINK_STEPS = 14  # With those of its two checkpoints, a save gives back up to 16 MiB.
 _BULK_ROWS = (64, 16, 4, 1)
 _TROUBLES: dict[int | None, Trouble] = {
     sqlite3.SQLITE_BUSY: Trouble.BUSY,
@@ -96,6 +97,7 @@ class Database:
         profile = self.writer.profile
         if profile and self.file.is_dirty and not self.damage and await self._attempt(self.file.checkpoint):
             profile.writes += 1
+            await self._shrink()
 
     async def flush(self) -> None:
         """Do as ``checkpoint`` does, but flush only the log while the commits have only added."""
@@ -107,6 +109,17 @@ class Database:
             profile.writes += outcome != "unchanged"
         except ERRORS as exc:
             self.fail(exc)  # ``open`` has the next save make a checkpoint, which writes the pages anew.
+        else:
+            await self._shrink()
+
+    async def _shrink(self) -> None:
+        """Each step is a job of its own, so that the commits of other topics wait for one at most."""
+        if not self.file.can_shrink:
+            return
+        for _ in range(SHRINK_STEPS):
+            if self.file.can_shrink and not await self._attempt(self.file.shrink):
+                return
+        await self._attempt(self.file.checkpoint)
 
     async def close(self) -> None:
         """Close the file, after the commit that is under way."""

@@ -33,8 +33,7 @@ LOG_PAGES = 1_000  # A longer log is checkpointed at once, which keeps each chec
 # A log of additions waits for its checkpoint until it has this size, or so many saves have found nothing new.
 WAITING_LOG_BYTES, IDLE_SAVES = 3 << 20, 10
 CACHED_FILES = 8  # Only the files that were written last, or read last, keep their cache.
-# A file with more free pages gives back so many at each checkpoint, which holds up all commits for 20 ms.
-SPARE_PAGES, FREED_PAGES = 256, 1_024
+SPARE_PAGES, FREED_PAGES = 256, 256  # A file with more free pages gives back so many in each step.
 # Our two connections lock each other for moments. Another program's reader can hold up a checkpoint for long.
 BUSY_MS, CHECKPOINT_BUSY_MS = 250, 20
 
@@ -51,6 +50,7 @@ class SqliteFile:
     def __init__(self, writer: Writer, name: str, schema: str) -> None:
         self.read_lock = RLock()
         self.is_dirty = False  # Whether a checkpoint has something to do.
+        self.can_shrink = False  # Whether the last step of shrinking has left too many free pages.
         self.was_used = False
         self._pool, self._profile = writer, writer.profile
         self.name, self._schema = name, schema
@@ -165,11 +165,7 @@ class SqliteFile:
         self._may_wait = False
         self._rescue_if_replaced()
         with self._connection() as sql:
-            if _can_shrink(sql):
-                with suppress(sqlite3.OperationalError):  # A full disk needs the checkpoint first.
-                    sql.executescript(f"PRAGMA incremental_vacuum({_scaled(sql, FREED_PAGES)})")
-                if self._scrubber.is_due:  # Pages have moved into the part that it has done.
-                    self._scrubber.begin()
+            self._shrink(sql)
             sql.execute(f"PRAGMA busy_timeout = {CHECKPOINT_BUSY_MS}")
             try:
                 is_held_up = _value(sql, "PRAGMA wal_checkpoint(TRUNCATE)")
@@ -183,6 +179,22 @@ class SqliteFile:
             self.is_dirty = self._scrubber.is_due or _can_shrink(sql)
         if self._is_shared and not self.is_dirty:  # The disk may have room for two connections again.
             self.disconnect()
+
+    def shrink(self) -> None:
+        """Take a further step of shrinking, which the next checkpoint completes."""
+        self._may_wait = False
+        with self._connection() as sql:
+            self._shrink(sql)
+
+    def _shrink(self, sql: sqlite3.Connection) -> None:
+        self.can_shrink = False
+        if _can_shrink(sql):
+            self.is_dirty = True
+            with suppress(sqlite3.OperationalError):  # A full disk needs the checkpoint first.
+                sql.executescript(f"PRAGMA incremental_vacuum({_scaled(sql, FREED_PAGES)})")
+                self.can_shrink = _can_shrink(sql)
+            if self._scrubber.is_due:  # Pages have moved into the part that it has done.
+                self._scrubber.begin()
 
     def close(self, *, for_good: bool = False) -> None:
         """Close the file without flushing it. The next use opens it again."""
