@@ -150,7 +150,9 @@ async def test_our_own_id_is_never_refused_also_a_former_one(tmp_path):
 @pytest.mark.virtual
 @pytest.mark.parametrize("name", ["refused", "favoured"])
 async def test_each_list_has_its_own_bound(tmp_path, name):
-    full = {"version": 1, "opinions": [], name: [f"{one:064x}" for one in range(MAX_REFUSED - 1)]}
+    flags = {"refused": False, "favoured": False, name: True}
+    authors = [{"author": f"{one:064x}"} | flags for one in range(MAX_REFUSED - 1)]
+    full = {"version": 1, "opinions": [], "authors": authors}
     (tmp_path / "opinions.json").write_text(json.dumps(full))
     async with node(data_dir=str(tmp_path)) as ada:
         for _ in range(2):
@@ -159,6 +161,20 @@ async def test_each_list_has_its_own_bound(tmp_path, name):
             ada, "limit_reached", "peer.set", endpoint_id=HONEST, blocked=True, **{name: True}
         )
         assert (details["limit"], await peer_info(ada, HONEST)) == (f"{name}_authors", None)
+
+
+@pytest.mark.virtual
+async def test_a_damaged_file_keeps_its_intact_authors_and_no_list_replaces_the_blocks(tmp_path):
+    file = tmp_path / "opinions.json"
+    async with node(data_dir=str(tmp_path)) as ada:
+        await ada.call("peer.set", endpoint_id=PEST, refused=True, blocked=True)
+    async with node(data_dir=str(tmp_path), config={"persist_peers": False}) as ada:
+        await ada.call("peer.set", endpoint_id=HONEST, favoured=True)
+    file.write_bytes(file.read_bytes()[:-3])
+    async with node(data_dir=str(tmp_path)) as ada:
+        rows = [await peer_info(ada, who) for who in (PEST, HONEST)]
+    found = [(row["state"], row["refused"], row["favoured"]) for row in rows]
+    assert found == [("blocked", True, False), ("disconnected", False, True)]
 
 
 async def test_a_refusal_that_cannot_be_saved_erases_nothing(tmp_path):

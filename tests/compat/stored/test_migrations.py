@@ -233,9 +233,7 @@ async def test_what_a_release_has_shown_of_a_hidden_person_is_hidden(tmp_path, o
 
 
 @in_town
-async def test_a_flooded_public_history_of_0_10_0_opens_whole_and_fetches_what_it_had_given_up(
-    town, tmp_path
-):
+async def test_a_flooded_public_history_of_0_10_0_opens_whole_and_fetches_what_it_gave_up(town, tmp_path):
     def opened(name="profile"):
         return host_with(town, tmp_path / name)
 

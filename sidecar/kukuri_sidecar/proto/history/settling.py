@@ -53,6 +53,6 @@ class Settling:
             tally.open -= 1
             if tally.open:
                 return
-            tally, count, total = tally.parent, tally.count, tally.total
+            count, total, tally = tally.count, tally.total, tally.parent
             if count > MAX_LISTED:
                 self._store.note_settled(self._era, kind, count, total)
