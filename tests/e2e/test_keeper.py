@@ -5,8 +5,9 @@ import os
 import re
 import secrets
 import shlex
+import sqlite3
 import subprocess
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from string import Template
 
 import anyio
@@ -18,9 +19,11 @@ from e2e.groups import synced
 from e2e.hosts import until
 from e2e.kept_files import PICTURE, fetch, kept, share
 from e2e.test_private_topics import PLAINTEXT, history, holds, invite, join
+from kits.public_kit import author, posts, put_history
 from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.node.topics.invitation import decode_invitation, encode_invitation
 from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_FOREVER_BYTES, MAX_MESSAGES
+from kukuri_sidecar.wire.hashes import derive_topic_id
 from lab.net import lab, needs_lab
 from peers.serve import serving
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command, node
@@ -298,3 +301,31 @@ async def test_a_writes_and_quits_and_b_reads_it_later_from_the_units_keeper(tmp
                     message = await b.wait("topic.message", topic_id=topic)
                     assert message["author"] == a.endpoint_id
                     assert message["delivered_from"] == served["endpoint_id"]
+
+
+@pytest.mark.long
+async def test_a_keeper_follows_its_files_of_authors(line, tmp_path):
+    topic, refuse, favour = (
+        derive_topic_id("garden", "blake3").hex(),
+        tmp_path / "refuse",
+        tmp_path / "favour",
+    )
+    put_history(tmp_path / "keeper", posts(1, 3, topic=topic) + posts(2, 4, topic=topic), topic)
+    line += ["--topic", "garden", "--refuse", str(refuse), "--favour", str(favour)]
+    refuse.write_text(author(1))
+    favour.write_text("Ada")
+    assert "--favour, line 1: one author's id" in await refusal(*line)
+    favour.write_text(author(2))
+
+    async def keeps_only_the_favoured():
+        with closing(sqlite3.connect(next(tmp_path.glob("keeper/history-*.sqlite2")))) as file:
+            return file.execute("SELECT count(*) FROM entries").fetchall() == [(4,)]
+
+    async def is_empty():
+        with closing(sqlite3.connect(next(tmp_path.glob("keeper/history-*.sqlite2")))) as file:
+            return not file.execute("SELECT 1 FROM entries").fetchall()
+
+    async with keeper(*line):
+        await until(keeps_only_the_favoured, "the first erasure")
+        refuse.write_text(f"{author(1)}\n{author(2)}")
+        await until(is_empty, "a refusal that wins over the favour")

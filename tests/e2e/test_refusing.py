@@ -187,6 +187,20 @@ async def test_a_refusal_that_cannot_be_saved_erases_nothing(tmp_path):
         assert (await count(ada), await peer_info(ada, PEST)) == (3, None)
 
 
+async def test_an_erasure_that_the_disk_holds_up_is_reported_and_finished_later(tmp_path):
+    async def is_erased():
+        return file.execute("SELECT count(*) FROM entries").fetchall() == [(2,)]
+
+    async with node(data_dir=put_history(tmp_path, posts(1, 3) + posts(2, 2))) as ada:
+        await ada.join(TOPIC, **FOREVER)
+        with closing(sqlite3.connect(next(tmp_path.glob("history-*.sqlite2")))) as file:
+            file.execute("BEGIN IMMEDIATE")
+            await refused(ada, "storage_error", "peer.set", endpoint_id=PEST, refused=True)
+            assert ((await peer_info(ada, PEST))["refused"], len(await groups.texts(ada, TOPIC))) == (True, 2)
+            file.rollback()
+            await until(is_erased, "the erasure")
+
+
 @pytest.mark.virtual
 async def test_a_mirror_gives_up_the_files_of_a_refused_author_until_an_undo(tmp_path):
     async def holds(*files):
