@@ -18,8 +18,7 @@ from pathlib import Path
 
 import anyio
 
-from adversary import future_dates
-from adversary import strangers
+from adversary import future_dates, strangers
 from adversary.arena import BACK_WITHIN_S, Conditions, Outcome, trial
 from adversary.gang import PROOF_BITS
 from adversary.histories import LIES
