@@ -17,8 +17,8 @@ from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
 from kukuri_sidecar.node.storage.writer import Writer
 
-# Statements for so many rows. Few sizes keep the cache of statements small.
 SHRINK_STEPS = 14  # With those of its two checkpoints, a save gives back up to 16 MiB.
+# Statements for so many rows. Few sizes keep the cache of statements small.
 _BULK_ROWS = (64, 16, 4, 1)
 _TROUBLES: dict[int | None, Trouble] = {
     sqlite3.SQLITE_BUSY: Trouble.BUSY,
