@@ -531,6 +531,8 @@ export interface RoomEvents<Value = any> {
   synced: Pick<Synced, "complete" | "older">;
   /** An author, or this node, has taken a message back, or an admin has hidden it. Reading with `past` or `after` reports earlier ones too. */
   retracted: { id: string; author: string; person?: string };
+  /** This author has just been refused. `retracted` follows only for the messages that the history still has. */
+  refused: string;
   /** A read mark may have moved, here or on another device of this person. */
   marked: undefined;
   /** This node can no longer serve a file of the room, as it was changed, moved or deleted. */
@@ -883,6 +885,8 @@ export interface Rooms {
   favour(author: string): Promise<void>;
   /** Treats a favoured author like anybody else again. */
   unfavour(author: string): Promise<void>;
+  /** The ids of those who are refused, and of those who are favoured. */
+  authors(): Promise<{ refused: string[]; favoured: string[] }>;
   /** The listener is called at once, and whenever `offline` changes. Returns a function that removes it. */
   on(name: "offline", listener: (offline: boolean) => void): () => void;
   /** The listener is called soon, and whenever the result of `account.get` changes. */

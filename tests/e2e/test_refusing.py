@@ -13,7 +13,7 @@ from e2e.hosts import meet, new_topic, peer_info, refused, until
 from e2e.kept_files import listed, share
 from kits.public_kit import FOREVER, TOPIC, author, count, posts, put_history
 from kukuri_sidecar.node.peers.authors import MAX_REFUSED
-from peers.sidecar import node, sidecar
+from peers.sidecar import RpcError, node, sidecar
 
 pytestmark = pytest.mark.anyio
 PEST, HONEST = author(1), author(2)
@@ -98,6 +98,20 @@ async def test_live_posts_are_still_forwarded_and_private_rooms_are_untouched():
         assert await ada.wait_messages(TOPIC, 1) == [b"through Ben"]
         await groups.reads(ben, group, b"before", b"after")
         assert ben.messages(TOPIC) == []
+
+
+async def test_a_refusal_is_announced_and_keeps_out_direct_messages():
+    async with node() as ada, node() as eve:
+        await meet(TOPIC, ada, eve, mode="signed")
+        await ada.call("topic.handle", topic_id=TOPIC, names=[], messages=True)
+        message = {"topic_id": TOPIC, "endpoint_id": ada.endpoint_id, "payload_b64": "aGk="}
+        await eve.send("topic.send", **message)
+        await ada.call("topic.respond", request_id=(await ada.wait("topic.direct"))["request_id"])
+        await refuse(ada, eve.endpoint_id)
+        await ada.wait("topic.refused", topic_id=TOPIC, author=eve.endpoint_id)
+        with pytest.raises(RpcError, match="member_absent"):
+            await eve.call("topic.send", **message)
+        assert len(events(ada, "topic.direct")) == 1
 
 
 async def test_the_lists_take_unknown_ids_and_outlast_restarts_and_backups(tmp_path):

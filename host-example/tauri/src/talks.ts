@@ -1,6 +1,6 @@
 /** Kanoko's topics are rooms: this joins them, and writes what happens in them into the world. */
 import { call, Kukuri } from "tauri-plugin-kukuri-api";
-import type { HistoryParams, JoinOptions, PeerListResult, Room, RoomMessage, SharedFile, TopicInfo } from "tauri-plugin-kukuri-api";
+import type { HistoryParams, JoinOptions, Room, RoomMessage, SharedFile, TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { ignoreEnd } from "./live.ts";
 import { type History, PAGE_MESSAGES, Pages } from "./pages.ts";
@@ -111,14 +111,8 @@ export class Talks {
   }
 
   async #lookAtRefused() {
-    const authors: string[] = [];
-    let cursor: string | null | undefined;
-    do {
-      const page: PeerListResult = await call("peer.list", { cursor });
-      authors.push(...page.peers.filter(({ refused }) => refused).map(({ endpoint_id }) => endpoint_id));
-      cursor = page.cursor;
-    } while (cursor);
-    hearRefused(this.world, authors);
+    const node = await Kukuri.open();
+    hearRefused(this.world, (await node.authors()).refused);
     this.changed();
   }
 

@@ -44,9 +44,22 @@ test("a page's list loses a refused author's posts, and gets them back after eac
   }
   stop();
 
-  const isFavoured = async () => (await ada.call("peer.list", { endpoint_id: eve.id })).peers[0].favoured;
-  await ada.favour(eve.id);
-  assert.equal(await isFavoured(), true);
-  await ada.unfavour(eve.id);
-  assert.equal(await isFavoured(), false);
+  // The history has dropped most of this flood, so no retraction names those posts.
+  const small = { history: { forever: true, max_bytes: 20_000 } };
+  const flooded = await eve.join("cats", small);
+  const cats = await page.join(await flooded.invite(), small);
+  const list = messagesStore(cats, { folded: true });
+  t.after(list.subscribe(() => {}));
+  await cats.send({ text: "Miaow" });
+  for (let sent = 1; sent <= 60; sent++) {
+    await flooded.send({ text: "x".repeat(500) });
+    await eventually(() => list.getSnapshot().data.length, sent + 1);
+  }
+  await page.refuse(eve.id);
+  await eventually(() => list.getSnapshot().data.map(({ data }) => data.text), ["Miaow"]);
+
+  const many = Array.from({ length: 70 }, (_, number) => String(number).padStart(64, "0"));
+  await Promise.all(many.map((one) => ada.favour(one)));
+  await ada.unfavour(many.pop());
+  assert.deepEqual(await plain.authors(), { refused: [eve.id], favoured: many });
 });

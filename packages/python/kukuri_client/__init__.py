@@ -29,6 +29,7 @@ from kukuri_client.rooms.account import (
     FetchProgress,
     UnreadableFile,
 )
+from kukuri_client.rooms.authors import Authors
 from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.diagnosis import Diagnosis, Finding
 from kukuri_client.rooms.group import Doubt, Invitation, JoinRequest, Late, Person
@@ -61,6 +62,7 @@ __all__ = [
     "AccountDevice",
     "AccountInfo",
     "AccountRoom",
+    "Authors",
     "Caller",
     "DeviceFetch",
     "DeviceRemoval",

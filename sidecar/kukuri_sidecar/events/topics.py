@@ -168,6 +168,16 @@ class TopicMessageEvent(Event, tag="topic.message"):
     sort_time_ms: SortTime | UnsetType = UNSET
 
 
+class TopicRefusedEvent(Event, tag="topic.refused"):
+    """This node has begun to refuse an author. Remove all of that author's messages in this topic from view.
+
+    `topic.retracted` follows only for those that the history still has.
+    """
+
+    topic_id: TopicIdHex
+    author: Annotated[EndpointIdHex, Meta(description="The author, see `refused` of `peer.set`.")]
+
+
 class TopicGapEvent(Event, tag="topic.gap"):
     """Signed messages of an author are missing, and no neighbour can supply them.
 

@@ -29,10 +29,9 @@ class _AuthorFile(WatchedFile):
         for number, line in lines.items():
             try:
                 ids.add(parse_peer(clean_peer(line)).endpoint_id)
-            except DecodeError as exc:
-                raise UnusableInput(
-                    f"{self._option}, line {number}: one author's id of 64 hex digits expected ({exc.reason})"
-                ) from None
+            except DecodeError:
+                advice = "one author's id of 64 hex digits expected; a comment begins with #"
+                raise UnusableInput(f"{self._option}, line {number}: {advice}") from None
         if len(ids) > self._most:
             raise UnusableInput(f"{self._option}: {len(ids)} authors, but at most {self._most} are allowed")
         self.ids, self.problems = frozenset(ids), []

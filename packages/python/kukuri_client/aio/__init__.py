@@ -79,6 +79,7 @@ __all__ += [
     "AccountDevice",
     "AccountInfo",
     "AccountRoom",
+    "Authors",
     "DeviceFetch",
     "DeviceRemoval",
     "Diagnosis",

@@ -2,8 +2,29 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from kukuri_client.rooms.steps import Call, Steps
 from kukuri_client.session import LONGEST_S
+
+
+@dataclass(frozen=True)
+class Authors:
+    """The ids of those who are refused, and of those who are favoured."""
+
+    refused: list[str]
+    favoured: list[str]
+
+
+def list_authors() -> Steps[Authors]:
+    """Read all pages of the peers."""
+    found, cursor = Authors([], []), None
+    while True:
+        page = yield Call("peer.list", {"cursor": cursor})
+        found.refused.extend(one["endpoint_id"] for one in page["peers"] if one["refused"])
+        found.favoured.extend(one["endpoint_id"] for one in page["peers"] if one["favoured"])
+        if not (cursor := page["cursor"]):
+            return found
 
 
 def set_author(author: str, **setting: bool) -> Steps[None]:

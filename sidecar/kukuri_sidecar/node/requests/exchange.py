@@ -43,6 +43,8 @@ class Exchange:
             self.served.end_all(desk)
 
     def _take(self, desk: Desk, peer: EndpointId, note: MemberNote) -> DirectStatus:
+        if note.kind is NoteKind.MESSAGE and peer in desk.topic.access.refused:
+            return DirectStatus.NOT_LISTENING
         if note.kind < NoteKind.WELCOME:
             return self.served.take(desk, peer, note)
         self.calls.take(desk, peer, note)
