@@ -414,6 +414,8 @@ def test_pages_of_peers(running: Host) -> None:
         "banned_until_ms": None,
         "pinned": False,
         "weight": 0,
+        "refused": False,
+        "favoured": False,
     }
     assert running.result("peer.list", origin="dht")["peers"] == []
     assert running.result("peer.list", topic_id=TOPIC)["peers"] == []

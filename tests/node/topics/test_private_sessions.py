@@ -40,6 +40,7 @@ def test_only_gaps_that_are_known_to_be_private_are_left_out(seen, role, is_stor
     driver = SimpleNamespace(
         _topic_hex="", store=SimpleNamespace(numbered=lambda key, *_: stored.get(key, ()))
     )
+    driver.topic = SimpleNamespace(access=access)
     driver._around = SimpleNamespace(context=SimpleNamespace(emit=events.append))
     driver.core = SimpleNamespace(
         state=SimpleNamespace(topic_id=access.topic_id, access=access, log=log, driver=driver)
@@ -49,3 +50,7 @@ def test_only_gaps_that_are_known_to_be_private_are_left_out(seen, role, is_stor
     assert len(events) == 2
     DeliveryDriver.gap(driver, sessions[Series.PRIVATE], 3, 4)
     assert len(events) == (2 if role == "member" and seen in (Series.KEPT, Series.PRIVATE) else 3)
+    events.clear()
+    access.refused = frozenset([sessions[Series.KEPT].author])  # What a refused author skips is no loss.
+    DeliveryDriver.gap(driver, sessions[Series.KEPT], 3, 4)
+    assert events == []
