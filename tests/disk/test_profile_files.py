@@ -117,7 +117,8 @@ async def test_no_transfer_touches_a_database(tmp_path):
             (await host.call("blob.add", path=str(own), collection=one))["ticket"] for one in (False, True)
         ]
         (tmp_path / "door").symlink_to(profile)
-        files = list(profile.glob("*.sqlite*"))
+        await host.call("topic.sync", topic_id=topic, timeout_ms=0)  # The index of files is made meanwhile.
+        files = [one for one in profile.glob("*.sqlite*") if not one.name.endswith("-journal")]
         assert len(files) >= 6
         for file in files:
             link.symlink_to(file)
