@@ -3,7 +3,7 @@
 - When a leave without ``discard`` succeeds, an ``Aftermath`` must find all of the leaver's writes,
   and all files of the event.
 - A refusal takes nothing away, and the device goes on writing.
-- Once a member that stays shows everything, the next leave works.
+- Once a member that stays shows everything, the next leave works, unless nobody can confirm a private file.
 """
 
 from asyncio import gather, sleep
@@ -80,8 +80,13 @@ class Departures:
         have_left = await gather(*(self._asks_to_leave(one, room) for one in pair))
         gone = [one for one, has_left in zip(pair, have_left, strict=True) if has_left]
         staying = [one for one in pair if one not in gone]
+        # A file that a refused device has only just added may not survive its own power cut.
+        refused = {
+            text: room.new_files.pop(text) for text, one in [*room.new_files.items()] if one in staying
+        }
         for device in gone:
             self._has_left(device, room, gone)
+        room.new_files |= refused
         for device in staying:
             await self._goes_on(device, room)
         await gather(*(one.start() for one in away))
@@ -205,8 +210,15 @@ class Departures:
 
     async def _leaves_at_last(self, device, room, gone=()):
         await self._waits_until_shown(device, room)
-        if not await self._tries_to_leave(device, room, gone=gone):
+        if await self._tries_to_leave(device, room, gone=gone):
+            return
+        # The other side of a private file confirms it only to the person that it knows, who was removed.
+        persons = {*room.ids.values(), *room.former_ids.values()}
+        has_orphan = any(room.tickets.get(text) and {*ids} - persons for text, ids in room.parties.items())
+        dry = await device.call("topic.leave", topic_id=room.id, dry_run=True)
+        if device in room.guests or not has_orphan or list(dry["reasons"]) != ["files"]:
             raise Broken(f"{device.name} cannot leave {room.name}, although a member has everything")
+        await self._tries_to_leave(device, room, discard=True, gone=gone)
 
     async def _waits_until_shown(self, device, room):
         """Wait until the device has a neighbour, and one other member shows all that it has to give."""
