@@ -115,6 +115,8 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     for weak, names in SECRETS.items():
         for path in (tree / name for name in names):
             path.write_text(path.read_text("utf-8").replace(f'"{weak}"', f'"{PASSWORD}"'), "utf-8")
+    # With a newer lock file, make would set up again what the other tests are using.
+    shutil.copystat(ROOT / "requirements.lock", tree / "requirements.lock")
     for name in BUILT:
         (tree / name).symlink_to(ROOT / name)
     # .gitignore names only folders, and a clone with these links would build into our tree.
