@@ -35,10 +35,19 @@ MAC_WHEEL = f"darwin-arm64/kukuri_sidecar-{__version__}-py3-none-macosx_11_0_arm
 
 class Registry(BaseHTTPRequestHandler):
     def do_GET(self):
-        self.answer(404)
+        manifest = self.server.manifests.get(self.path[1:])
+        about = {
+            "name": self.path[1:],
+            "dist-tags": {"latest": __version__},
+            "versions": {__version__: manifest},
+        }
+        self.answer(200 if manifest else 404, about if manifest else {})
 
     def do_PUT(self):
         about = json.loads(self.body())
+        if about["name"] in (*self.server.refused, *self.server.manifests):
+            self.answer(403)
+            return
         (attachment,) = about["_attachments"].values()
         self.server.manifests[about["name"]] = about["versions"][__version__]
         self.server.files[f"{about['name']}-{__version__}.tgz"] = base64.b64decode(attachment["data"])
@@ -54,16 +63,16 @@ class Registry(BaseHTTPRequestHandler):
     def body(self):
         return self.rfile.read(int(self.headers["Content-Length"]))
 
-    def answer(self, status):
+    def answer(self, status, body=None):
         self.send_response(status)
         self.end_headers()
-        self.wfile.write(b"{}")
+        self.wfile.write(json.dumps(body or {}).encode())
 
 
 @pytest.fixture
 def registry():
     with HTTPServer(("127.0.0.1", 0), Registry) as server:
-        server.files, server.manifests = {}, {}
+        server.files, server.manifests, server.refused = {}, {}, []
         thread = threading.Thread(target=server.serve_forever, args=[0.01])
         thread.start()
         yield server
@@ -175,6 +184,22 @@ def test_without_a_folder_the_programs_of_this_machine_are_uploaded(publish, reg
     assert list(registry.manifests) == [*sorted(names), *CLIENTS]
     assert registry.manifests["kukuri-sidecar"]["optionalDependencies"] == dict.fromkeys(names, __version__)
     assert len([name for name in registry.files if name.endswith(".whl")]) == 3
+
+
+@pytest.mark.slow  # It downloads twine.
+def test_a_second_run_skips_only_what_npm_has_with_the_same_content(publish, registry, artifacts):
+    registry.refused = ["kukuri-sidecar-darwin-x64"]
+    assert publish(f"FROM={artifacts}").returncode == 2
+    (first,) = registry.manifests.values()
+
+    registry.refused, dist = [], first["dist"]
+    first["dist"] = {**dist, "integrity": f"sha512-{base64.b64encode(bytes(64)).decode()}"}
+    assert f"npm has {first['name']}@{__version__} with other content" in publish(f"FROM={artifacts}").stderr
+    assert len(registry.files) == 1
+
+    first["dist"] = dist
+    done = publish(f"FROM={artifacts}")
+    assert (done.returncode, len(registry.files)) == (0, 12), done.stderr
 
 
 def test_the_layout_of_the_folder_does_not_matter(clone, artifacts):
