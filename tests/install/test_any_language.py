@@ -1,5 +1,6 @@
 """Executes the bare JSON-RPC of the README, of "First steps" and of the guide "Any language"."""
 
+import asyncio
 import base64
 import json
 import os
@@ -18,6 +19,7 @@ from kukuri_client import Kukuri, TestNetwork
 
 from install.guides import README, blocks, commands
 from install.projects import INSTALLERS, PATIENCE_S
+from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, MAX_OUTPUT_BYTES
 from rpc.process import DEADLINE_S, REAL, ROOT, Host, Json
 
 GUIDE = ROOT / "docs/guides/any-language.md"
@@ -174,6 +176,40 @@ def test_ctrl_c_reaches_only_the_example_host(env: dict[str, str], tmp_path: Pat
         os.killpg(host.pid, signal.SIGINT)
         # The host ends with 0 only if the sidecar has answered its `shutdown`.
         assert (host.wait(DEADLINE_S), sidecars_group == host.pid) == (0, False)
+
+
+def long_lines(folder: Path) -> Path:
+    """Save a real sidecar's longest error, followed by a line of the greatest length that it may write."""
+    name = "\x85" * (MAX_FRAME_BYTES // 2 - 64)
+    request = {"jsonrpc": "2.0", "id": 1, "method": "ping", "params": {name: 0}}
+    with Host() as host:
+        written, _ = host.process.communicate(json.dumps(request, ensure_ascii=False).encode() + b"\n")
+    assert 8 * MAX_FRAME_BYTES < len(written) <= MAX_OUTPUT_BYTES
+    (folder / "lines").write_bytes(written + b"{}".ljust(MAX_OUTPUT_BYTES - 1) + b"\n")
+    return folder / "lines"
+
+
+def test_the_guides_reader_for_asyncio_takes_the_longest_line(tmp_path: Path) -> None:
+    (start,) = blocks(GUIDE, "python")
+    names = {"asyncio": asyncio, "PIPE": subprocess.PIPE, "command": ["cat", long_lines(tmp_path)]}
+    rest = "lines = [one async for one in sidecar.stdout]; await sidecar.communicate(b''); return lines"
+    exec(f"async def read():\n  {start}  {rest}", names)  # noqa: S102 - our own guide
+    assert [list(json.loads(one)) for one in asyncio.run(names["read"]())] == [["jsonrpc", "id", "error"], []]
+    assert f"at most {MAX_OUTPUT_BYTES >> 20} MiB, with its newline" in GUIDE.read_text("utf-8")
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("go"), reason="no other test needs Go")
+def test_the_guides_reader_for_go_takes_the_longest_line(tmp_path: Path) -> None:
+    (start,) = blocks(GUIDE, "go")
+    rest = "for lines.Scan() { os.Stdout.WriteString(lines.Text()[:1]) }"
+    source = f'package main\nimport ("bufio"; "os")\nfunc main() {{\nstdout := os.Stdin\n{start}{rest}\n}}\n'
+    (tmp_path / "main.go").write_text(source)
+    with long_lines(tmp_path).open("rb") as lines:
+        read = subprocess.check_output(
+            ["go", "run", "main.go"], cwd=tmp_path, stdin=lines, timeout=PATIENCE_S
+        )
+    assert read == b"{{"
 
 
 def test_the_guides_header() -> None:

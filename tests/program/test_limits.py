@@ -206,6 +206,7 @@ def rows(name: str, tree: ast.Module) -> set[str]:
 
 
 OF_ONE_PEER = {"quic.streams", "quic.stream_backlog", "dials_per_address"}
+OF_ONE_ANSWER = {"output_bytes"}
 
 
 def test_a_running_node_tells_them_all_by_the_names_of_its_errors() -> None:
@@ -231,4 +232,4 @@ def test_a_running_node_tells_them_all_by_the_names_of_its_errors() -> None:
         for keyword in node.keywords
         if keyword.arg == "limit" and isinstance(keyword.value, ast.Constant)
     }
-    assert in_errors - OF_ONE_PEER <= set(limits)
+    assert in_errors - OF_ONE_PEER - OF_ONE_ANSWER <= set(limits)

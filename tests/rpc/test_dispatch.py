@@ -501,7 +501,7 @@ def test_a_method_that_has_begun_hears_of_a_cancellation_in_the_same_read(kind: 
         if by_id:
             desk.send({"jsonrpc": "2.0", "method": "$/cancelRequest", "params": {"id": 1}})
         else:
-            desk.dispatcher.cancel_all()
+            desk.dispatcher.cancel_all("the end")
         assert await desk.settle() == [ok("published", 1)]
 
     run(main())
@@ -528,11 +528,11 @@ def test_cancel_all_answers_everybody_but_the_caller() -> None:
         desk.send(request("caller", "wait_early"))
         caller = desk.calls[-1]
         desk.send(*(request(index, "wait") for index in range(MAX_EXECUTING)))
-        desk.dispatcher.cancel_all(but=caller)
+        desk.dispatcher.cancel_all("the end", but=caller)
         await desk.turns()
         assert len(desk.answers) == MAX_EXECUTING
         assert set(kinds(desk.answers)) == {"cancelled"}
-        desk.dispatcher.cancel_all()
+        desk.dispatcher.cancel_all("the end")
         assert (await desk.settle())[-1]["id"] == "caller"
 
     run(main())

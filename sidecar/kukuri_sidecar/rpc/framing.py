@@ -14,6 +14,10 @@ from enum import Enum
 from typing import Final, Literal, NamedTuple
 
 MAX_FRAME_BYTES = 1 << 20  # the limit applies to the JSON body, not counting the newline or the header
+# The longest answer or event that we write, with its newline. Ours: an error can quote a request four times,
+# and escapes can triple that. A longer result is refused, and the queue of events holds only half as much.
+MAX_OUTPUT_BYTES = 16 << 20
+ALWAYS_FITS_BYTES = MAX_OUTPUT_BYTES // 3  # however much `escaped` adds
 # A typical Content-Length header takes 30 bytes. A header above this limit is fatal, because we cannot tell
 # where the next frame starts.
 MAX_HEADER_BYTES = 4096
@@ -106,11 +110,7 @@ class Framer:
 
     def wrap(self, body: bytes) -> bytes:
         """Frame the JSON ``body`` for output, with a Content-Length header or a trailing newline."""
-        # Many readers of lines also split at these three, and a search for their first bytes is much faster.
-        if 0xC2 in body:
-            body = body.replace(b"\xc2\x85", rb"\u0085")
-        if 0xE2 in body:
-            body = body.replace(b"\xe2\x80\xa8", rb"\u2028").replace(b"\xe2\x80\xa9", rb"\u2029")
+        body = escaped(body)
         if self.framing == "lsp":
             return b"Content-Length: %d\r\n\r\n%b" % (len(body), body)
         return body + b"\n"
@@ -222,3 +222,12 @@ def _content_length(block: bytes) -> int | None:
             digits = value.strip()
             return int(digits) if digits.isdigit() and len(digits) < 20 else None
     return None
+
+
+def escaped(body: bytes) -> bytes:
+    """Escape the three characters beyond ASCII at which many readers of lines also split."""
+    if 0xC2 in body:  # A search for the first byte is much faster.
+        body = body.replace(b"\xc2\x85", rb"\u0085")
+    if 0xE2 in body:
+        body = body.replace(b"\xe2\x80\xa8", rb"\u2028").replace(b"\xe2\x80\xa9", rb"\u2029")
+    return body

@@ -16,9 +16,10 @@ from msgspec import Struct, inspect
 MAX_NAME_CHARS = 64  # Comparing takes quadratic time, and no name of ours is this long.
 _CUTOFF = 0.7  # Ours: `initialise` finds `initialize`, but `message` does not find `mode`.
 
-_type_info = cache(inspect.type_info)
+type_info = cache(inspect.type_info)
 
 _TOPIC_ID = "pass the `topic_id` that `topic.join` returned"
+_WHOLE = "pass a whole number, and from 2^53 on write it without a fraction or an exponent"
 
 
 def did_you_mean(name: str, known: Sequence[str]) -> str | None:
@@ -31,6 +32,8 @@ def about_param(method: str, struct: type[Struct], path: str, error: str) -> str
     """Return what to add to ``error``, msgspec's reason for refusing the param at ``path``."""
     if "unknown field" in error:
         advice = _unknown_field(method, struct, path, error.partition("`")[2].removesuffix("`"))
+    elif error.startswith("Expected `int") and error.endswith("got `float`"):
+        advice = _WHOLE
     elif path == "topic_id":
         advice = _TOPIC_ID
     else:
@@ -55,20 +58,21 @@ def _choices(types: list[inspect.Type]) -> str | None:
 
 def _types_at(struct: type[Struct], path: str) -> list[inspect.Type]:
     """Return the types that the param at ``path`` may have."""
-    types = [_type_info(struct)]
+    types = [type_info(struct)]
     for step in re.findall(r"[^.\[\]]+", path):
         inner = [one.item_type for one in types if isinstance(one, inspect.ListType) and step.isdecimal()]
         inner += [type_ for name, type_ in _fields(types).items() if name == step]
-        types = [option for one in inner for option in _options(one)]
+        types = [option for one in inner for option in options_of(one)]
     return types
 
 
-def _options(type_: inspect.Type) -> Iterator[inspect.Type]:
+def options_of(type_: inspect.Type) -> Iterator[inspect.Type]:
+    """Yield the members of a union, or else the type itself, without metadata."""
     if isinstance(type_, inspect.Metadata):
-        yield from _options(type_.type)
+        yield from options_of(type_.type)
     elif isinstance(type_, inspect.UnionType):
         for one in type_.types:
-            yield from _options(one)
+            yield from options_of(one)
     else:
         yield type_
 

@@ -231,7 +231,7 @@ def test_any_bytes_of_a_file_give_a_configuration_or_name_the_problem(data: byte
 REFUSED: list[tuple[str, object, int | None, str]] = [
     ("max_peers", "5", None, "max_peers: a whole number from 1 to 2048 expected, not a string (host)"),
     ("max_peers", True, None, "max_peers: a whole number from 1 to 2048 expected (host)"),
-    ("max_peers", 5.0, None, "max_peers: a whole number from 1 to 2048 expected (host)"),
+    ("max_peers", 5.5, None, "max_peers: a whole number from 1 to 2048 expected (host)"),
     ("max_peers", None, None, "max_peers: a whole number from 1 to 2048 expected (host)"),
     ("max_peers", {}, None, "max_peers: a whole number from 1 to 2048 expected (host)"),
     ("net", 5, None, "net: an object expected (host)"),

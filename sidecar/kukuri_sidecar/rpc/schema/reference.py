@@ -115,6 +115,7 @@ who joins a topic of the same name is found automatically, on the local network 
 - A request or batch has at most 1 MiB, and a batch 1 to 50 requests. Requests start in the order in which
   they arrive, but [wait](docs/guides/any-language.md#sending-without-waiting) for a running `initialize`
   and for the join of their topic.
+- An answer or event has [at most 16 MiB](docs/guides/any-language.md#long-lines).
 - 288 calls may wait for the network: `peer.connect`, `peer.send`, `discovery.resolve`, `discovery.publish`
   and `diagnostics.run`. Further ones fail with `limit_reached`; all other methods are still answered.
 - To cancel a request, send the notification `$/cancelRequest` with its id: `{"id": 7}`.
