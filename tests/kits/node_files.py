@@ -16,7 +16,7 @@ LONG = {
     *("bridge", "groups", "hooks", "lasting_rooms", "loops", "pace", "page_files", "pages", "pasted"),
     *("private_files", "queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
     *("enrolment", "feed_page", "inspector_page", "notifications", "tables_life", "tables_page", "timeline"),
-    *("electron_guide", "hidden_keys", "muted", "page_types", "react_actions"),
+    *("electron_guide", "hidden_keys", "muted", "page_types", "react_actions", "vscode_jsonrpc"),
 }
 # These fork their sidecars, and run once more with the frozen program.
 FORKED = {
@@ -27,6 +27,7 @@ FORKED = {
     "diagnose",
     "early",
     "electron_guide",
+    "endings",
     "feed",
     "files",
     "first_catch_up",
@@ -58,7 +59,7 @@ FORKED = {
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("changes", "early", "first_catch_up", "moderation", "packaged", "previews", "realms", "tables_edits"),
-    *("refusing", "safe_defaults"),
+    *("endings", "refusing", "safe_defaults"),
     "secrets",
 }
 SUFFIX = ".test.mjs"

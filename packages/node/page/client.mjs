@@ -47,6 +47,8 @@ function explained(error, { method, params } = {}) {
 export function pageClient(link) {
   /** A page has one feed for rooms, so all callers share one node. @type {Promise<Rooms> | null} */
   let opened = null;
+  /** The next node waits for this, or the last one's calls could end its rooms. @type {Promise<void> | null} */
+  let closing = null;
 
   /** @type {import("./port.mjs").Link["invoke"]} */
   const ask = (command, args, signal) =>
@@ -105,7 +107,9 @@ export function pageClient(link) {
     }
   }
 
+  /** @returns {Promise<Rooms>} */
   function open() {
+    if (closing) return closing.then(open);
     opened ??= openRooms().catch((error) => {
       opened = null;
       throw error;
@@ -139,6 +143,9 @@ export function pageClient(link) {
         run: () => ownId().then(async () => (await ask("state", { known: null })).run),
         absolute: (/** @type {string} */ path) => path,
         isDeath: (/** @type {KukuriError} */ error) => error.kind === "sidecar_ended" || error.kind === "timeout",
+        closing: (/** @type {Promise<unknown>} */ closed) => {
+          if (opened === mine) closing ??= closed.then(() => void (closing = null));
+        },
         close: async () => {
           if (opened === mine) opened = null;
           await Promise.all([feeds.close(), ask("unsubscribe", { feed }).catch(unlessClosed)]);
