@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from kukuri_client import launch
 from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.feed import Feed
+from kukuri_client.forks import Owner, keep_from_children
 from kukuri_client.keep import KeptSidecar
 from kukuri_client.launch import GRACE_S, Args, Command
 from kukuri_client.logs import Log, forward
@@ -47,6 +48,9 @@ class Sidecar:
         self._found = None if command else line[0]
         options = launch.options(launch.with_sigterm_grace(env), log)
         self._process: subprocess.Popen[bytes] = subprocess.Popen(line, **options)
+        self._owner = Owner()
+        self._owner.claim()
+        keep_from_children(self._process)
         self._outbox: SimpleQueue[bytes | None] = SimpleQueue()  # None closes the sidecar's stdin
         self._session = Session(self._outbox.put)
         self._reader = _start_thread(self._read)
@@ -111,12 +115,13 @@ class Sidecar:
         ``subscription=events.id, after_seq=n`` replays what followed event ``n``, and ends the loop over
         ``events``. The events of a bare ``call("events.subscribe")`` are dropped until it is resumed so.
         """
-        events = Subscription(params)
+        events = Subscription(params, self._owner)
         self._request("events.subscribe", params, timeout_s, events._feed)
         return events
 
     def wait(self) -> SidecarExit:
         """Wait for the process to exit, and return how it ended."""
+        self._owner.require()
         self._reader.join()
         assert self.exit is not None
         return self.exit
@@ -126,7 +131,10 @@ class Sidecar:
 
         The steps are ``shutdown``, end of stdin, SIGTERM, and SIGKILL to the group. Each waits up to 2 s,
         but a sidecar gets 35 s before SIGKILL, as it may be saving to a slow disk.
+        In a forked child it does nothing.
         """
+        if self._owner.is_elsewhere:
+            return 0
         self._session.is_closing = True
         answered = threading.Event()
         shutdown = Request("shutdown", {}, answered.set)
@@ -160,6 +168,7 @@ class Sidecar:
         *,
         patch: Patch | None = None,
     ) -> Any:
+        self._owner.require()
         answered = threading.Event()
         request = Request(method, params, answered.set, feed, patch=patch)
         with self._session.calling(request):

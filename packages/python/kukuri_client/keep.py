@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING, Any, Protocol
 
+from kukuri_client.forks import Owner
 from kukuri_client.patches import Patch
 from kukuri_client.provide import Provider, start_answer
 from kukuri_client.providers import Providers, Registration
@@ -47,6 +48,7 @@ class KeptSidecar:
         first_pause_s: float,
     ) -> None:
         self._spawn, self._prepare, self._on_down = spawn, prepare, on_down
+        self._owner = Owner()
         self._waiters = Waiters()
         self._restarts: Restarts[_Process] = Restarts(first_pause_s, self._waiters.wake)
         self._providers = Providers(self._restarts, self._waiters.wake, start_answer)
@@ -70,6 +72,7 @@ class KeptSidecar:
 
         A failure is raised and not retried, because its usual cause is a wrong configuration.
         """
+        self._owner.claim()
         try:
             self._launch()
         except BaseException:
@@ -83,6 +86,7 @@ class KeptSidecar:
         return self._call
 
     def _call(self, method: str, /, *, timeout_s: float | None = None, **params: Any) -> Any:
+        self._owner.require()
         timeout_s = timeout_of(method, timeout_s)
         deadline = time.monotonic() + timeout_s
         with self._restarts.patches.waiting(method, params) as patch:
@@ -111,12 +115,12 @@ class KeptSidecar:
         ``seq`` from 1 under a new ``subscription``, so resume with both numbers of an event. Of a dead
         process only unread events are replayed, and ``lagged`` counts the others.
         """
-        events = Subscription(params, is_kept=True)
+        events = Subscription(params, self._owner, is_kept=True)
         self._waiters.until(self._restarts.add(events._feed), TIMEOUT_S)
         return events
 
     def _follow(self, params: Mapping[str, object], timeout_s: float) -> NodeSubscription:
-        events = NodeSubscription(params)
+        events = NodeSubscription(params, self._owner)
         with ExitStack() as if_failed:
             if_failed.callback(events._feed.close)
             self._restarts.add(events._feed)
@@ -126,16 +130,23 @@ class KeptSidecar:
         return events
 
     def _provide(self, provider: Registration) -> Provider:
+        self._owner.require()
         with self._providers.adding(provider) as is_accepted:
             if not self._waiters.until(is_accepted, TIMEOUT_S):
                 raise TimeoutError(f"provider.register: no answer within {TIMEOUT_S} s")
-        return Provider(lambda: self._waiters.until(self._providers.remove(provider), TIMEOUT_S))
+        return Provider(lambda: self._stop(provider))
+
+    def _stop(self, provider: Registration) -> None:
+        if not self._owner.is_elsewhere:
+            self._waiters.until(self._providers.remove(provider), TIMEOUT_S)
 
     def close(self) -> None:
         """Stop the sidecar for good, as ``Sidecar.close`` does. Loops over events end.
 
         Later calls raise RuntimeError.
         """
+        if self._owner.is_elsewhere:
+            return
         if process := self._restarts.close():
             process.close()
         if self._keeper.is_alive() and threading.current_thread() is not self._keeper:

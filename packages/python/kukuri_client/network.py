@@ -7,6 +7,7 @@ from typing import Protocol, TypeVar
 
 from kukuri_client import launch
 from kukuri_client.errors import SidecarExit
+from kukuri_client.forks import Owner, keep_from_children
 from kukuri_client.session import Json, json_object
 
 T_co = TypeVar("T_co", covariant=True)
@@ -25,6 +26,9 @@ class TestNetwork:
         self._process: subprocess.Popen[bytes] = subprocess.Popen(
             [*launch.arguments(command), "serve", "dht"], **launch.options(env, None)
         )
+        self._owner = Owner()
+        self._owner.claim()
+        keep_from_children(self._process)
         assert self._process.stdout is not None
         addresses = json_object(self._process.stdout.readline()).get("addresses")
         if not addresses:
@@ -55,5 +59,5 @@ class TestNetwork:
 
     def close(self) -> None:
         """Stop the DHT, which ends with its stdin."""
-        if self._process.returncode is None:
+        if self._process.returncode is None and not self._owner.is_elsewhere:
             self._process.communicate()

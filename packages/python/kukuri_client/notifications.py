@@ -33,4 +33,5 @@ class Notifications(Iterator[tuple[Room, Message]]):
 
     def close(self) -> None:
         """End the iterator. One that is kept but not read can block the node's events."""
-        self._node._now(self._state.end)
+        if not self._node._is_forked:
+            self._node._now(self._state.end)

@@ -17,6 +17,9 @@ T = TypeVar("T")
 
 
 class _Node(Protocol):
+    @property
+    def _is_forked(self) -> bool: ...
+
     def _now(self, change: Callable[[], T]) -> T: ...
 
     def _run(self, steps: Steps[T]) -> T: ...
@@ -108,4 +111,5 @@ class Watch(Iterator[list[Entry[V]]], Generic[V]):
 
     def close(self) -> None:
         """End the iterator, also from another thread."""
-        self._node._now(self._watcher.close)
+        if not self._node._is_forked:
+            self._node._now(self._watcher.close)

@@ -14,6 +14,9 @@ H = TypeVar("H", bound="_Handle")
 
 
 class _Node(Protocol):
+    @property
+    def _is_forked(self) -> bool: ...
+
     def _run(self, steps: Steps[T]) -> T: ...
 
 
@@ -30,7 +33,8 @@ class _Handle(End):
 
     def close(self) -> None:
         """End it, and reset its open connections."""
-        self._node._run(self._streams.close(self))
+        if not self._node._is_forked:
+            self._node._run(self._streams.close(self))
 
 
 class Exposed(_Handle):

@@ -18,6 +18,7 @@ from kukuri_client.aio.subscription import AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.feed import Feed
+from kukuri_client.forks import Owner
 from kukuri_client.launch import GRACE_S, Args, Command
 from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
@@ -42,6 +43,7 @@ class AsyncSidecar:
     ) -> None:
         self._command, self._args, self._env, self._log = command, args, env, log
         self._found: str | None = None
+        self._owner = Owner()
         self._started: Process | None = None
         self._outbox: deque[bytes | None] = deque()  # None closes the sidecar's stdin
         self._session = Session(self._queue)
@@ -98,18 +100,21 @@ class AsyncSidecar:
         self, *, timeout_s: float = TIMEOUT_S, **params: Unpack[EventsSubscribeParams]
     ) -> AsyncSubscription:
         """Subscribe to events. Subscribe before ``initialize`` to miss none."""
-        events = AsyncSubscription(params)
+        events = AsyncSubscription(params, self._owner)
         await self._request("events.subscribe", params, timeout_s, events._feed)
         return events
 
     async def wait(self) -> SidecarExit:
         """Wait for the process to exit, and return how it ended."""
+        self._owner.require()
         await self._waiters.until(lambda: self.exit, None)
         assert self.exit is not None
         return self.exit
 
     async def close(self) -> int:
         """As ``kukuri_client.Sidecar.close``. It completes even in a cancelled scope."""
+        if self._owner.is_elsewhere:
+            return 0
         process = self._process()
         self._session.is_closing = True
         with anyio.CancelScope(shield=True):
@@ -158,6 +163,7 @@ class AsyncSidecar:
     async def _start(self, tasks: TaskGroup) -> None:
         if self._started:
             raise RuntimeError("a Sidecar starts only once: create a new one")
+        self._owner.claim()
         await checkpoint_if_cancelled()
         with anyio.CancelScope(shield=True):
             options = launch.options(launch.with_sigterm_grace(self._env), self._log)
@@ -178,6 +184,7 @@ class AsyncSidecar:
         *,
         patch: Patch | None = None,
     ) -> Any:
+        self._owner.require()
         self._process()  # raises before the start, when no task would send the request
         await checkpoint_if_cancelled()
         answered = anyio.Event()

@@ -12,6 +12,7 @@ from anyio.abc import TaskGroup
 from kukuri_client.aio.provide import AsyncProvider, answer
 from kukuri_client.aio.subscription import AsyncNodeSubscription, AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
+from kukuri_client.forks import Owner
 from kukuri_client.patches import Patch
 from kukuri_client.providers import Providers, Registration
 from kukuri_client.restarts import OnDown, Restarts
@@ -49,6 +50,7 @@ class AsyncKeptSidecar:
         first_pause_s: float,
     ) -> None:
         self._spawn, self._prepare, self._on_down = spawn, prepare, on_down
+        self._owner = Owner()
         self._waiters = AsyncWaiters()
         self._tasks: TaskGroup
         self._restarts: Restarts[_Process] = Restarts(first_pause_s, self._waiters.wake)
@@ -64,6 +66,7 @@ class AsyncKeptSidecar:
     async def __aenter__(self) -> AsyncKeptSidecar:
         if self._restarts.latest:
             raise RuntimeError("a kept sidecar starts only once: call Sidecar.keep again")
+        self._owner.claim()
         async with AsyncExitStack() as stack:
             tasks = self._tasks = await stack.enter_async_context(background())
             stack.push_async_callback(self.close)
@@ -80,6 +83,7 @@ class AsyncKeptSidecar:
         return self._call
 
     async def _call(self, method: str, /, *, timeout_s: float | None = None, **params: Any) -> Any:
+        self._owner.require()
         timeout_s = timeout_of(method, timeout_s)
         deadline = anyio.current_time() + timeout_s
         with self._restarts.patches.waiting(method, params) as patch:
@@ -104,13 +108,15 @@ class AsyncKeptSidecar:
     async def subscribe(self, **params: Unpack[EventsSubscribeParams]) -> AsyncSubscription:
         """As ``kukuri_client.KeptSidecar.subscribe``. Subscribe before ``async with`` to miss no event."""
         async with AsyncExitStack() as if_cancelled:
-            events = await if_cancelled.enter_async_context(AsyncSubscription(params, is_kept=True))
+            events = await if_cancelled.enter_async_context(
+                AsyncSubscription(params, self._owner, is_kept=True)
+            )
             await self._waiters.until(self._restarts.add(events._feed), TIMEOUT_S)
             if_cancelled.pop_all()
         return events
 
     async def _follow(self, params: Mapping[str, object], timeout_s: float) -> AsyncNodeSubscription:
-        events = AsyncNodeSubscription(params)
+        events = AsyncNodeSubscription(params, self._owner)
         with ExitStack() as if_failed:
             if_failed.callback(events._feed.close)
             self._restarts.add(events._feed)
@@ -120,13 +126,20 @@ class AsyncKeptSidecar:
         return events
 
     async def _provide(self, provider: Registration) -> AsyncProvider:
+        self._owner.require()
         with self._providers.adding(provider) as is_accepted:
             if not await self._waiters.until(is_accepted, TIMEOUT_S):
                 raise TimeoutError(f"provider.register: no answer within {TIMEOUT_S} s")
-        return AsyncProvider(lambda: self._waiters.until(self._providers.remove(provider), TIMEOUT_S))
+        return AsyncProvider(lambda: self._stop(provider))
+
+    async def _stop(self, provider: Registration) -> None:
+        if not self._owner.is_elsewhere:
+            await self._waiters.until(self._providers.remove(provider), TIMEOUT_S)
 
     async def close(self) -> None:
         """Stop the sidecar for good, as ``Sidecar.close`` does. Loops over events end."""
+        if self._owner.is_elsewhere:
+            return
         try:
             if process := self._restarts.close():
                 await process.close()

@@ -36,6 +36,9 @@ T = TypeVar("T")
 
 
 class _Node(Protocol):
+    @property
+    def _is_forked(self) -> bool: ...
+
     _state: NodeState
 
     def _now(self, change: Callable[[], T]) -> T: ...
@@ -607,4 +610,5 @@ class AsyncMessages(AsyncIterator[Message]):
 
     def close(self) -> None:
         """End the iterator. One that is kept but not read can block the node's events."""
-        self._node._now(self._reader.close)
+        if not self._node._is_forked:
+            self._node._now(self._reader.close)

@@ -16,6 +16,9 @@ T = TypeVar("T")
 
 
 class _Node(Protocol):
+    @property
+    def _is_forked(self) -> bool: ...
+
     def _now(self, change: Callable[[], T]) -> T: ...
 
     async def _run(self, steps: Steps[T]) -> T: ...
@@ -107,4 +110,5 @@ class AsyncWatch(AsyncIterator[list[Entry[V]]], Generic[V]):
 
     def close(self) -> None:
         """End the iterator, also from another task."""
-        self._node._now(self._watcher.close)
+        if not self._node._is_forked:
+            self._node._now(self._watcher.close)

@@ -13,6 +13,9 @@ H = TypeVar("H", bound="_Handle")
 
 
 class _Node(Protocol):
+    @property
+    def _is_forked(self) -> bool: ...
+
     async def _run(self, steps: Steps[T]) -> T: ...
 
 
@@ -29,7 +32,8 @@ class _Handle(End):
 
     async def close(self) -> None:
         """End it, and reset its open connections."""
-        await self._node._run(self._streams.close(self))
+        if not self._node._is_forked:
+            await self._node._run(self._streams.close(self))
 
 
 class AsyncExposed(_Handle):

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from kukuri_client.aio.tasks import AsyncWaiters
 from kukuri_client.feed import Feed
+from kukuri_client.forks import Owner
 
 if TYPE_CHECKING:
     from kukuri_client.feed import RestartedEvent  # noqa: F401
@@ -18,7 +19,9 @@ Self = TypeVar("Self", bound="_Events[Any]")
 
 
 class _Events(AsyncIterator[Event]):
-    def __init__(self, params: Mapping[str, object], *, is_kept: bool = False) -> None:
+    def __init__(self, params: Mapping[str, object], owner: Owner, *, is_kept: bool = False) -> None:
+        owner.require()
+        self._owner = owner
         self._waiters = AsyncWaiters()
         self._feed = Feed(params, self._waiters.wake, is_kept=is_kept)
 
@@ -38,12 +41,15 @@ class _Events(AsyncIterator[Event]):
 
     async def get(self, timeout_s: float | None = None) -> Event:
         """Return the next event. Raises TimeoutError, SidecarExit, or StopAsyncIteration after ``close``."""
+        self._owner.require()
         if event := await self._waiters.until(lambda: self._feed.take(StopAsyncIteration), timeout_s):
             return cast("Event", event)
         raise TimeoutError(f"no event within {timeout_s} s")
 
     async def close(self) -> None:
         """Unsubscribe and drop the unread events. Loops over this subscription end, in every task."""
+        if self._owner.is_elsewhere:
+            return
         self._feed.close()
 
 
@@ -54,6 +60,6 @@ class AsyncSubscription(_Events["AnyEvent"]):
 class AsyncNodeSubscription(_Events["AnyEvent | RestartedEvent"]):
     """A subscription that goes on after a restart of the sidecar, and then first yields ``restarted``."""
 
-    def __init__(self, params: Mapping[str, object]) -> None:
-        super().__init__(deepcopy(params), is_kept=True)
+    def __init__(self, params: Mapping[str, object], owner: Owner) -> None:
+        super().__init__(deepcopy(params), owner, is_kept=True)
         self._feed.tells_restarts = True
