@@ -23,11 +23,11 @@ _OVERRIDDEN: dict[str, str] = {
     # We set ``_max_datagram_size`` ourselves, and assume that aioquic leaves it alone on a change of path.
     "QuicConnection._promote_network_path": "d70954d0569a25ed",
     # Our override installs a TLS context that uses raw public keys instead of X.509.
-    "QuicConnection._initialize": "e91932f725a7f3fb",
+    "QuicConnection._initialize": "083d777b0f38a291",
     # Our override records that an ACK arrived and how long the peer delayed it.
     "QuicConnection._handle_ack_frame": "8e99a886e2c5be1f",
     # We override ``_handle_crypto_frame`` to limit CRYPTO data to 64 KiB per encryption level.
-    "QuicConnection._handle_crypto_frame": "b89fe79804183237",
+    "QuicConnection._handle_crypto_frame": "b1a6864502c86b70",
     # Our override reports a stream that the peer has opened without data.
     "QuicConnection._handle_max_stream_data_frame": "c94e4873026aaa68",
     # Our override acknowledges a PING without the usual ACK delay.
@@ -35,13 +35,13 @@ _OVERRIDDEN: dict[str, str] = {
     # Our override emits an event for STOP_SENDING even if we have already sent a FIN.
     "QuicConnection._handle_stop_sending_frame": "2ebf512b71f1e7f6",
     # Our override limits a stream to 256 out-of-order ranges and acknowledges a FIN at once.
-    "QuicConnection._handle_stream_frame": "ada665bc1765cc83",
+    "QuicConnection._handle_stream_frame": "6c1978abb5cf269a",
     # We override ``_on_new_connection_id_delivery`` to learn when NEW_CONNECTION_ID may need resending.
     "QuicConnection._on_new_connection_id_delivery": "3a61c4ffd0ff4fbc",
     # Our override also reads the peer's multipath and NAT traversal parameters.
     "QuicConnection._parse_transport_parameters": "935255367c42f69c",
     # Our override reports the reset as such, instead of as a close.
-    "QuicConnection._receive_stateless_reset": "e1a2f8b5527fa90d",
+    "QuicConnection._receive_stateless_reset": "d83d678e1bb9b842",
     # Our override derives the stateless reset tokens from a key, so that they survive a restart.
     "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",
     # Our override allows a second probe only after the handshake. The fast path yields while
@@ -56,27 +56,29 @@ _OVERRIDDEN: dict[str, str] = {
     # Our override grants stream credit only for data that the application has consumed.
     "QuicConnection._write_stream_limits": "5e49ed89a75afc6f",
     # Our override parses the peer's raw public key and checks that it is the key we dialled.
-    "Context._set_peer_certificate": "492eec334d44a975",
+    "Context._set_peer_certificates": "4f87637f3302a90e",
     # Our override derives the TLS exporter's secret beside the server's first application key.
     "Context._setup_traffic_protection": "d3b37a2c51f2d3ff",
     # Our override adapts the thresholds to reordering, and omits aioquic's MTU discovery, which is off.
     "QuicPacketRecovery._detect_loss": "b6149cde7241e2bb",
-    # Our override rejects a client that presents no public key.
-    "Context._server_handle_certificate": "bb479a368cd22382",
 }
 
 # Source hashes of the aioquic methods that we do not override but whose behaviour we rely on.
 _RELIED_ON: dict[str, str] = {
+    # It must refuse a client that sends no key.
+    "Context._server_handle_certificate": "3146dcce9e8c67c3",
+    # It drops the data that still arrives, and reports the final size in one reset.
+    "QuicConnection.stop_stream": "70f557ed46d9b0e7",
     # We replace ``_loss`` after ``QuicConnection.__init__``, so aioquic must keep no other reference to the
     # original loss recovery object.
-    "QuicConnection.__init__": "ad15e3d2a5fccd80",
-    "QuicConnection.close": "5ec80adcebb3e963",  # We rely on ``close`` setting ``_close_event`` immediately.
+    "QuicConnection.__init__": "34548c6f817d9e56",
+    "QuicConnection.close": "2c1ce80086a6c015",  # We rely on ``close`` setting ``_closing_event`` at once.
     # We rely on an idle timeout ending the connection without a CONNECTION_CLOSE frame.
-    "QuicConnection.handle_timer": "8c01e89622f48649",
+    "QuicConnection.handle_timer": "46bace6e20c7f929",
     # We rely on the state becoming DRAINING only if the peer closed the connection.
     "QuicConnection._close_begin": "d8cdcfd4513906bf",
-    # We rely on ``_close_event`` staying set after the connection has terminated.
-    "QuicConnection._close_end": "7e32d95840a68634",
+    # We rely on ``_closing_event`` staying set after the connection has terminated.
+    "QuicConnection._close_end": "719656e8401aecfc",
     # We rely on ``_get_or_create_stream`` to enforce our limits on the number of streams.
     "QuicConnection._get_or_create_stream": "b2291667f015cef7",
     # We rely on ``_handle_handshake_done_frame`` to set ``_handshake_confirmed`` on a client.
@@ -120,11 +122,11 @@ _RELIED_ON: dict[str, str] = {
 # our reimplementation must change to match.
 _BYPASSED: dict[str, str] = {
     # Our fast path reimplements this method in ``_take_packets`` and ``_record``.
-    "QuicConnection.receive_datagram": "d00934c156cf7458",
+    "QuicConnection.receive_datagram": "1f37693f260708de",
     # Our fast path reimplements this method in ``FastConnection.datagrams_to_send``.
     "QuicConnection.datagrams_to_send": "db39cd5a6c058e2f",
     # Our fast path reimplements the part for an established connection in ``FastConnection._build_packets``.
-    "QuicConnection._build_datagrams": "54e2986304e94552",
+    "QuicConnection._build_datagrams": "9c02301335ac38cb",
     # If ``get_timer`` changes, update our reimplementation in ``FastConnection.get_timer``.
     "QuicConnection.get_timer": "53338a53f5b2ccf2",
     # If ``_payload_received`` changes, review two places: our reimplementation (``FastReceive._take_others``)

@@ -3,7 +3,7 @@
 import socket
 
 import anyio
-import httpcore
+import httpcore2
 import pytest
 from anyio.streams.buffered import BufferedByteReceiveStream
 
@@ -120,13 +120,13 @@ async def test_the_proxy_gets_the_login_and_the_unresolved_name():
 )
 async def test_a_socks_failure_names_its_cause(login, replies, reason):
     async with socks(*replies) as port:
-        with pytest.raises(httpcore.ProxyError, match=reason):
+        with pytest.raises(httpcore2.ProxyError, match=reason):
             await first_words(f"socks5://{login}127.0.0.1:{port}")
 
 
 async def test_a_name_that_socks_cannot_carry():
     async with socks(b"\5\0") as port:
-        with pytest.raises(httpcore.ProxyError, match="too long"):
+        with pytest.raises(httpcore2.ProxyError, match="too long"):
             await first_words(f"socks5://127.0.0.1:{port}", "a" * 256)
 
 

@@ -21,8 +21,6 @@ if [ "${1:-}" = --release ]; then # only the peer that is measured beside the si
     exit
 fi
 
-# A new clone gives this file a new time, for which cargo would build all of iroh again.
-touch -t 202601010000 "$here/iroh-relay/acme/lib.rs"
 # Always all of them: cargo would build the dependencies again for the features of another selection.
 build --bins -p dht-peer -p iroh-peer -p record-servers -p tracker-peer -p pinned-relay -p iroh-relay
 echo "$CARGO_TARGET_DIR/debug"

@@ -59,7 +59,7 @@ def test_aioquic_cannot_accept_a_certificate_unchecked() -> None:
         "class Certificate:\n"
         "    not_valid_before_utc = datetime.datetime.min.replace(tzinfo=datetime.UTC)\n"
         "    not_valid_after_utc = datetime.datetime.max.replace(tzinfo=datetime.UTC)\n"
-        "tls.verify_certificate(Certificate())\n"
+        "tls._verify_certificate([Certificate()], None)\n"
     )
     assert done.returncode == 1
-    assert done.stderr.splitlines()[-1].startswith("AttributeError")
+    assert done.stderr.splitlines()[-1].startswith("AttributeError: module 'certifi'")

@@ -6,7 +6,7 @@ their length.
 
 from __future__ import annotations
 
-from httpcore import AsyncNetworkStream, ProxyError
+from httpcore2 import AsyncNetworkStream, ProxyError
 from socksio import socks5
 
 from kukuri_sidecar.net.obstacles import Obstacle

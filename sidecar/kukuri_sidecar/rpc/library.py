@@ -18,8 +18,8 @@ from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.messages import RpcRequest
 from kukuri_sidecar.rpc.registry import Handler
 
-_MAIN = "default_deserializer default_validator dispatch dispatch_to_response dispatch_to_serializable"
-with left_out({"jsonrpcserver.main": dict.fromkeys(_MAIN.split()), "jsonrpcserver.server": {"serve": None}}):
+_UNUSED = ("jsonrpcserver.async_main", "jsonrpcserver.main", "jsonrpcserver.server")
+with left_out({name: {"__getattr__": lambda _name: None} for name in _UNUSED}):
     from jsonrpcserver import Error, Result, Success, async_dispatcher, dispatcher
     from jsonrpcserver.request import Request
     from jsonrpcserver.sentinels import NOID

@@ -36,10 +36,10 @@ def test_a_changed_function_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     assert aioquic_reviewed.changed_sources() == ["QuicConnection.close"]
 
 
-@pytest.mark.parametrize("version", ["1.10.0", "1.11.1", "2.0.0"])
+@pytest.mark.parametrize("version", ["1.11.0", "1.12.1", "2.0.0"])
 def test_another_release_is_refused_with_advice(version: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(aioquic, "__version__", version)
-    with pytest.raises(ImportError, match=rf"{version} is installed. Install aioquic==1\.11\.0"):
+    with pytest.raises(ImportError, match=rf"{version} is installed. Install aioquic==1\.12\.0"):
         importlib.reload(quic)
     monkeypatch.undo()
     importlib.reload(quic)

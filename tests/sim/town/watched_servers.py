@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import anyio
 import h11
-import httpcore
+import httpcore2
 
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.http import HttpClient
@@ -83,7 +83,7 @@ class WatchedServers:
         return cause, answer
 
     def _open_pool(self, *arguments, **options):
-        return httpcore.AsyncConnectionPool(network_backend=_Backend(self))
+        return httpcore2.AsyncConnectionPool(network_backend=_Backend(self))
 
     @asynccontextmanager
     async def _connect(self, url, *protocols, **options):
@@ -110,7 +110,7 @@ def _at(urls, host):
     return url
 
 
-class _Backend(httpcore.AsyncNetworkBackend):
+class _Backend(httpcore2.AsyncNetworkBackend):
     def __init__(self, servers):
         self._servers = servers
 
@@ -119,17 +119,17 @@ class _Backend(httpcore.AsyncNetworkBackend):
         return _HttpConnection(self._servers, _at(PKARRS, host))
 
 
-class _HttpConnection(httpcore.AsyncNetworkStream):
+class _HttpConnection(httpcore2.AsyncNetworkStream):
     def __init__(self, servers, url):
         self._servers, self._url, self._laptop = servers, url, RUNNING.get().laptop
         self._router, self._http = self._laptop.router, h11.Connection(h11.SERVER)
 
-    async def write(self, buffer, timeout=None):  # noqa: ASYNC109 - httpcore names it
+    async def write(self, buffer, timeout=None):  # noqa: ASYNC109 - httpcore2 names it
         if buffer:
             self._servers.note(self._url)
             self._http.receive_data(buffer)
 
-    async def read(self, max_bytes, timeout=None):  # noqa: ASYNC109 - httpcore names it
+    async def read(self, max_bytes, timeout=None):  # noqa: ASYNC109 - httpcore2 names it
         request, body = self._http.next_event(), b""
         while isinstance(part := self._http.next_event(), h11.Data):
             body += part.data

@@ -25,7 +25,7 @@ import aioquic
 
 from kukuri_sidecar.left_out import left_out
 
-TESTED_AIOQUIC = "1.11.0"
+TESTED_AIOQUIC = "1.12.0"
 
 if aioquic.__version__ != TESTED_AIOQUIC:
     raise ImportError(
@@ -46,7 +46,7 @@ with left_out(
         "cryptography.hazmat.primitives.serialization.ssh": {"__getattr__": lambda _name: None},
         # aioquic's type annotations need these names to exist.
         "cryptography.x509": dict.fromkeys(("Certificate", "DNSName", "IPAddress"), object),
-        "cryptography.x509.verification": dict.fromkeys(("PolicyBuilder", "Store", "VerificationError")),
+        "cryptography.x509.verification": {"__getattr__": lambda _name: object},
     }
 ):
     import aioquic.quic.connection

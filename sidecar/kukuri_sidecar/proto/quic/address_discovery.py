@@ -14,7 +14,6 @@ from aioquic.quic.connection import END_STATES, QuicConnection
 from aioquic.quic.packet import QuicProtocolVersion
 from aioquic.tls import Epoch
 
-from kukuri_sidecar.proto.quic.rpk import VERIFY_NONE
 from kukuri_sidecar.wire.addr import SocketAddr
 
 if TYPE_CHECKING:
@@ -26,6 +25,7 @@ ALPN = "/iroh-qad/0"
 RECEIVES_REPORTS = encode_uint_var(0x9F81A176) + b"\x01\x01"  # A transport parameter with the value 1.
 OBSERVED_V4, OBSERVED_V6 = 0x9F81A6, 0x9F81A7
 FINISHED = 1, "finished"
+VERIFY_NONE = 0  # Equals ``ssl.CERT_NONE``.
 MAX_DATAGRAMS = 32  # A handshake with a long certificate chain takes about ten.
 
 
@@ -35,7 +35,7 @@ class _Client(QuicConnection):
     def _initialize(self, peer_cid: bytes) -> None:
         super()._initialize(peer_cid)
         library: Any = self  # Typed Any so that we can replace aioquic's private parts.
-        library.tls._set_peer_certificate = library.tls._check_certificate_verify_signature = lambda _: None
+        library.tls._set_peer_certificates = library.tls._check_certificate_verify_signature = lambda _: None
         handler = self._read_observed, frozenset({Epoch.ONE_RTT})
         library._QuicConnection__frame_handlers |= dict.fromkeys((OBSERVED_V4, OBSERVED_V6), handler)
 
