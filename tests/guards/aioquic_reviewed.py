@@ -57,6 +57,8 @@ _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._write_stream_limits": "5e49ed89a75afc6f",
     # Our override parses the peer's raw public key and checks that it is the key we dialled.
     "Context._set_peer_certificates": "4f87637f3302a90e",
+    # Our override takes the hybrid key share out of a short hello, which must not be stored before.
+    "Context._client_push_hello": "cfa60e80db435360",
     # Our override derives the TLS exporter's secret beside the server's first application key.
     "Context._setup_traffic_protection": "d3b37a2c51f2d3ff",
     # Our override adapts the thresholds to reordering, and omits aioquic's MTU discovery, which is off.

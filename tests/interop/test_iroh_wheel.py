@@ -15,6 +15,8 @@ import anyio
 import pytest
 from msgspec.structs import replace
 
+from kits.quic_packets import agreed_key_exchange
+from kits.udp_tap import udp_tap
 from kukuri_sidecar.errors import DialTimeout, HandshakeFailed, IdentityMismatch, Refused
 from kukuri_sidecar.net.quic import Connection, ConnectionLost, LossKind, QuicConfig, QuicEndpoint
 from kukuri_sidecar.proto.quic.rpk import RawKeyContext, RawPublicKey
@@ -167,6 +169,15 @@ class Ours:
         return {"id": self.secret.endpoint_id.hex(), "addr": str(self.endpoint.bound[0]), "alpn": ALPN}
 
 
+async def refusal_by(peer: Peer, us: Ours, **options) -> HandshakeFailed:
+    """Dial twice, as the wheel keeps silent when it refuses a hello of two datagrams."""
+    with pytest.raises((DialTimeout, HandshakeFailed)):
+        await us.dial(peer, timeout_s=0.3, **options)
+    with pytest.raises(HandshakeFailed) as caught:
+        await us.dial(peer, **options)
+    return caught.value
+
+
 async def refusal_heard(us: Ours) -> None:
     """Wait for iroh's TLS alert, which may arrive after its report."""
     with anyio.fail_after(DEADLINE_S):
@@ -236,6 +247,14 @@ async def test_iroh_dials_us(version: str) -> None:
         assert (us.endpoint.counters.library_errors, us.endpoint.counters.handshakes_failed) == (0, 0)
 
 
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_the_wheel_agrees_on_the_classic_key_exchange(version: str) -> None:
+    async with iroh(version) as peer, ours() as us, udp_tap(peer.address.port) as (port, seen):
+        peer.address = SocketAddr("127.0.0.1", port)
+        await us.dial(peer)
+    assert agreed_key_exchange(seen) == "X25519"
+
+
 # --- Peers with a false identity ----------------------------------------------------------------------------
 
 
@@ -262,13 +281,11 @@ async def test_iroh_refuses_our_key_for_another_id(version: str) -> None:
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_an_unknown_alpn_is_refused_both_ways(version: str) -> None:
     async with iroh(version) as peer, ours() as us:
-        with pytest.raises(HandshakeFailed) as caught:
-            await us.dial(peer, alpn="nope/1")
-        assert caught.value.details["code"] == 0x178
+        assert (await refusal_by(peer, us, alpn="nope/1")).details["code"] == 0x178
         await peer.do("connect", **us.target | {"alpn": "nope/1"})
-        # The wheel reports its own refusal of our dial, and the failure of its dial.
-        await peer.event("refused")
-        await peer.event("refused")
+        # The wheel reports its own refusals of our dials, and the failure of its dial.
+        for _ in range(3):
+            await peer.event("refused")
         assert not us.accepted
 
 
@@ -295,8 +312,8 @@ def tamper_with(
 ) -> None:
     original = RawKeyContext.__init__
 
-    def tampered(ours, *arguments):
-        original(ours, *arguments)
+    def tampered(ours, *arguments, **options):
+        original(ours, *arguments, **options)
         if ours._is_client is is_client:
             tamper(ours)
 
@@ -313,10 +330,9 @@ async def test_iroh_refuses_a_false_client_and_so_do_we(
     """The wheel must refuse the client first; then our own endpoint must refuse the same client."""
     async with iroh(version) as peer, ours() as us, ours() as server:
         tamper_with(monkeypatch, tamper, is_client=True)
-        with pytest.raises(HandshakeFailed) as caught:
-            await us.dial(peer)
+        refusal = await refusal_by(peer, us)
         if code is not None:
-            assert caught.value.details["code"] == code
+            assert refusal.details["code"] == code
         await peer.event("refused")
         with pytest.raises(HandshakeFailed):
             await us.endpoint.dial(

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from itertools import product
+
+from aioquic._crypto import CryptoError
 from aioquic.buffer import Buffer, encode_uint_var
 from aioquic.quic.crypto import CryptoPair
 from aioquic.quic.packet import QuicPacketType, QuicProtocolVersion, pull_quic_header
@@ -89,3 +93,22 @@ def sealed(connection, payload: bytes) -> bytes:
     buffer.push_bytes(payload)
     (datagram,), _ = builder.flush()
     return datagram
+
+
+def agreed_key_exchange(datagrams: list[bytes]) -> str:
+    """Return the group of the ServerHello among all datagrams of a handshake, as an onlooker reads it."""
+    shares = {
+        "X25519MLKEM768": bytes.fromhex("0033046411ec0460"),
+        "X25519": bytes.fromhex("00330024001d0020"),
+    }
+    initials = [one for one in datagrams if one[0] & 0xB0 == 0x80]
+    found = set()
+    for cid, datagram in product({cids(one)[0] for one in initials}, initials):
+        buffer, keys = Buffer(data=datagram), CryptoPair()
+        header = pull_quic_header(buffer)
+        keys.setup_initial(cid=cid, is_client=True, version=V1)
+        with suppress(CryptoError):
+            plain = keys.decrypt_packet(datagram[: header.packet_length], buffer.tell(), 0)[1]
+            found |= {name for name, start in shares.items() if start in plain}
+    (group,) = found
+    return group

@@ -72,8 +72,11 @@ def _can_freeze(python: Path, folder: Path) -> bool:
     """Tell whether a Python of build/python_for.sh has just the packages that a release asks for."""
     if not (python / "run").exists():
         return False
-    script = [sys.executable, "build/frozen_requirements.py", "linux"]
-    return subprocess.check_output(script, cwd=folder) == (python / "requirements.txt").read_bytes()
+    return _needed(folder) == (python / "requirements.txt").read_bytes()
+
+
+def _needed(folder: Path) -> bytes:
+    return subprocess.check_output([sys.executable, "build/frozen_requirements.py", "linux"], cwd=folder)
 
 
 def _make(folder: Path, target: str) -> None:
@@ -88,9 +91,10 @@ def python_path(folder: Path) -> str:
 
 @cache
 def other_versions(folder: Path) -> dict[str, Path]:
-    """Install the packages that a release pins differently from us, and return their folders by name."""
-    ours = _pins(ROOT)
-    return {pin.split("==")[0]: _install(pin, text) for pin, text in _pins(folder).items() if pin not in ours}
+    """Install what a release's program needs in another version than ours, and return the folders by name."""
+    ours, needed = _pins(ROOT), _needed(folder).decode().split()
+    others = ((pin, text) for pin, text in _pins(folder).items() if pin in needed and pin not in ours)
+    return {pin.split("==")[0]: _install(pin, text) for pin, text in others}
 
 
 @asynccontextmanager

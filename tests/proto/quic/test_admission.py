@@ -20,12 +20,12 @@ OPEN = {"retry_at_half_open": 10_000, "retry_at_initials_per_s": 1e9}
 
 
 def initials(net: QuicNet, count: int) -> list[bytes]:
-    """Return the first flights of ``count`` different dials."""
+    """Return the first datagrams of ``count`` different dials."""
     core = EndpointCore(secret(99), alpns=[], limits=QuicLimits(max_dials=count), rng=net.rng)
     flights = []
     for _ in range(count):
         core.dial(secret(2).endpoint_id, "/test/1", [("192.0.2.9", 1)], net.now, net.now + 60)
-        ((data, _),) = core.transmit(net.now)
+        (data, _), _ = core.transmit(net.now)
         flights.append(data)
     return flights
 
@@ -141,7 +141,7 @@ def test_a_client_comes_through_a_retry() -> None:
     client, server = net.pair(retry_at_half_open=0)
     _, inbound = net.connect(client, server)
     assert inbound.peer == client.id
-    assert server.core.counters.retries_sent == 1
+    assert server.core.counters.retries_sent == 2  # One for each datagram of the hello.
 
 
 def test_the_client_hello_is_the_same_after_a_retry() -> None:
@@ -149,9 +149,9 @@ def test_the_client_hello_is_the_same_after_a_retry() -> None:
     net = QuicNet()
     client, server = net.pair(retry_at_half_open=0)
     net.connect(client, server)
-    first, second, *_ = (data for _, source, _, data in net.sent if source == client.address)
+    first, _, second, *_ = (data for _, source, _, data in net.sent if source == client.address)
     assert cids(first)[0] != cids(second)[0]
-    assert client_hello(first) == client_hello(second)
+    assert client_hello(first).startswith(client_hello(second))  # The token takes some of the room.
 
 
 def test_a_retry_token_is_good_for_its_address_its_cid_and_thirty_seconds() -> None:

@@ -96,16 +96,18 @@ def test_the_first_flight_goes_to_every_candidate_and_the_responder_is_selected(
 
 
 def test_what_a_liar_can_make_us_send_to_somebody() -> None:
-    """A false record with eight ports of one victim, dialled for ten seconds: six datagrams each.
+    """A false record with eight ports of one victim, dialled for ten seconds: six hellos each.
 
-    No CONNECTION_CLOSE is sent to them.
+    Only those of the first dial take two datagrams. No CONNECTION_CLOSE is sent to them.
     """
     net = QuicNet()
     client, server = net.pair()
     victims = [SocketAddr(DEAD.host, port) for port in range(8)]
-    client.dial(server, *victims, timeout_s=10)
-    net.run(60)
-    assert sorted(target for _, _, target, _ in net.sent) == sorted(victims * 6)
+    for datagrams in (12, 6):
+        net.sent.clear()
+        client.dial(server, *victims, timeout_s=10)
+        net.run(60)
+        assert sorted(target for _, _, target, _ in net.sent) == sorted(victims * datagrams)
 
 
 def test_a_candidate_can_be_added_while_dialling() -> None:
@@ -262,7 +264,7 @@ def test_connections_are_refused_politely_from_the_limit_on() -> None:
         net.connect(client, server)
     error = net.failure(clients[3], clients[3].dial(server))
     assert isinstance(error, Refused)
-    assert (len(server.live), server.core.counters.refused, len(server.core.connections)) == (3, 1, 3)
+    assert (len(server.live), server.core.counters.refused, len(server.core.connections)) == (3, 2, 3)
     server.live[0].close(0, "make room")
     server.pump()
     net.run(0.1)

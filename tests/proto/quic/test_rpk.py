@@ -154,8 +154,8 @@ def test_a_false_server_is_refused_and_never_connected(
 def _tamper_one_side(monkeypatch: pytest.MonkeyPatch, tamper: Tamper, *, is_client: bool) -> None:
     original = RawKeyContext.__init__
 
-    def tampered(ours, *arguments):
-        original(ours, *arguments)
+    def tampered(ours, *arguments, **options):
+        original(ours, *arguments, **options)
         if ours._is_client is is_client:
             tamper(ours)
 
@@ -179,7 +179,7 @@ def test_a_server_with_the_dialled_key_on_display_but_not_in_hand_is_refused(
     assert not client.of(Established)
 
 
-def test_no_tickets_no_server_name_one_version_one_group_one_signature(
+def test_no_tickets_no_server_name_one_version_two_groups_one_signature(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(RawKeyContext, "end_handshake", lambda _: None)  # it would delete this state
@@ -189,7 +189,7 @@ def test_no_tickets_no_server_name_one_version_one_group_one_signature(
     for connection in (dialled, inbound):
         context = connection._quic.tls
         assert context._signature_algorithms == [tls.SignatureAlgorithm.ED25519]
-        assert context._supported_groups == [tls.Group.X25519]
+        assert context._supported_groups == [tls.Group.X25519MLKEM768, tls.Group.X25519]
         assert context._new_session_ticket is None
         assert connection._quic.configuration.supported_versions == [1]
     assert dialled._quic.tls._server_name is None

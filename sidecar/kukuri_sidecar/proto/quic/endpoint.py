@@ -14,6 +14,7 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.proto.core import Rng, Timers
 from kukuri_sidecar.proto.demux import CID_BYTES
@@ -41,6 +42,7 @@ RESET_KEY_LABEL = b"kukuri-sidecar/quic-stateless-reset/1"
 MAX_FAREWELLS = 64
 # A closed connection is remembered for this long, about 3 PTO on a slow path (RFC 9000 section 10.2).
 FAREWELL_S = 1.0
+MAX_UNREACHED = 1_024  # Ours. A dial to a peer that has been forgotten here only costs more bytes.
 CID_TABLE_START = 1  # offset of the connection id in a short header
 
 
@@ -75,6 +77,8 @@ class EndpointCore:
         self._reset_key = hmac.digest(secret.seed, RESET_KEY_LABEL, "sha256")
         self._farewells: dict[int, ClosedConnection] = {}
         self._farewell_serial = 0
+        # Peers whose last dial has failed get a short hello, as most dials go to friends who are away.
+        self._unreached: BoundedMap[EndpointId | None, None] = BoundedMap(MAX_UNREACHED)
         # The timers go by ``id``, so that an outdated one keeps no closed connection in memory.
         self._timers: Timers[int] = Timers()
         self._timed: dict[int, ConnectionCore] = {}
@@ -368,6 +372,7 @@ class EndpointCore:
         quic.expect_rtt(self._likely_rtt_s(peer))
         if self.is_lasting(alpn):
             quic.make_lasting()
+        quic.has_short_hello = peer in self._unreached and all(one.peer != peer for one in self.live)
         quic.connect(VIRTUAL, now)
         return quic
 
@@ -384,8 +389,10 @@ class EndpointCore:
                 connection.add_cid(quic.host_cid)
                 self._table.dirty[connection] = None
                 return
+            self._unreached.renew(connection.peer, None)
             self._events.append(DialFailed(connection, connection.dial_error()))
         elif connection.phase is Phase.LIVE:
+            self._unreached.pop(connection.peer, None)
             lost = connection.lost()
             self._table.live -= 1
             self.counters.idle_timeouts += lost.kind is LossKind.IDLE
