@@ -61,7 +61,7 @@ NEEDS = {
         lambda: _works("unshare", "-rm", "mount", "-t", "tmpfs", "none", "/mnt"),
     ),
     "debian": (
-        "the router, the proxies, the sshd and the promtool that make fetches on Debian",
+        "the router, the proxies, the nginx, the sshd and the promtool that make fetches on Debian",
         (DEBIAN / ".ready").exists,
     ),
     "proc": ("the /proc of Linux", Path("/proc/self/statm").exists),

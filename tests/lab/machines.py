@@ -12,6 +12,7 @@ from lab.router import DEBIAN, START_S
 
 TINYPROXY, MICROSOCKS = (DEBIAN / "usr" / "bin" / name for name in ("tinyproxy", "microsocks"))
 SSHD = DEBIAN / "usr" / "sbin" / "sshd"
+NGINX = DEBIAN / "usr" / "sbin" / "nginx"
 needs_proxies = pytest.mark.needs("lab", "debian")
 BRIDGES = ("docker0", *(f"br-{number:012x}" for number in range(4)), "virbr0", "vmnet8", "lab-bridge")
 VPN_MTU = 1420
@@ -79,6 +80,25 @@ def socks_proxy(host, password):
     """Run Debian's microsocks for the user `me`; yields its address."""
     with _listening(host, 1080, [MICROSOCKS, "-i", host.address, "-u", "me", "-P", password]):
         yield f"{host.address}:1080"
+
+
+@contextmanager
+def nginx(host, folder, backends):
+    """Run Debian's nginx as a reverse proxy for the host's IPv6 address alone. ``backends`` is by port."""
+    folders = "".join(f"{one}_temp_path .;" for one in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    upgrade = "proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;"
+    servers = "".join(
+        f"server {{ listen {port}; listen [::]:{port}; return 400; }}"
+        f"server {{ listen [::]:{port}; server_name [{host.address_v6}];"
+        f"location / {{ proxy_pass http://{to}; }} }}"
+        for port, to in backends.items()
+    )
+    (folder / "nginx.conf").write_text(
+        "daemon off; master_process off; user root; pid nginx.pid; events {}"
+        f"http {{ access_log off; proxy_http_version 1.1; {folders} {upgrade} {servers} }}"
+    )
+    with _listening(host, max(backends), [NGINX, "-p", folder, "-c", "nginx.conf", "-e", "stderr"]):
+        yield
 
 
 @contextmanager

@@ -20,6 +20,7 @@ from kukuri_sidecar.errors import RelayUnavailable
 from kukuri_sidecar.net import http, tcp
 from kukuri_sidecar.net.http import MAX_BODY_BYTES, MAX_CONNECTIONS, HttpClient
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest, HttpServer
+from kukuri_sidecar.net.websocket import connect
 from kukuri_sidecar.wire.addr import SocketAddr
 
 pytestmark = pytest.mark.anyio
@@ -51,10 +52,10 @@ async def client() -> AsyncIterator[Client]:
 
 @asynccontextmanager
 async def serving(
-    handler: Callable[[HttpRequest], Awaitable[HttpReply]],
+    handler: Callable[[HttpRequest], Awaitable[HttpReply]], bind: SocketAddr = LOCAL
 ) -> AsyncIterator[str]:
     """Run our own server; yields its address."""
-    server = HttpServer(LOCAL, handler, max_body_bytes=MAX_BODY_BYTES)
+    server = HttpServer(bind, handler, max_body_bytes=MAX_BODY_BYTES)
     address = await server.bind()
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(server.run)
@@ -125,6 +126,36 @@ async def test_a_connection_that_leads_nowhere_any_more_is_replaced(
         for _ in range(2):
             assert (await one.request("GET", "key")).status == 204
         assert len(connections) == 2
+
+
+@pytest.mark.parametrize("host", ["[fd00::1]:8080", "[fd00::1]", "192.0.2.1:8080", "pkarr.example"])
+async def test_a_proxy_is_told_the_host_as_the_url_spells_it(client: Client, host: str) -> None:
+    heads = []
+
+    async def talk(stream: SocketStream) -> None:
+        heads.append((await head(stream)).decode().split("\r\n"))
+        await stream.send(b"HTTP/1.1 204 No Content\r\n\r\n")
+
+    async with scripted(talk) as port:
+        await client(f"http://{host}/pkarr", f"http://127.0.0.1:{port}").request("GET", "key")
+    assert heads[0][0] == f"GET http://{host}/pkarr/key HTTP/1.1"
+    assert [line for line in heads[0] if line.startswith("Host")] == [f"Host: {host}"]
+
+
+@pytest.mark.needs("ipv6")
+async def test_both_clients_put_an_ipv6_host_into_brackets(client: Client) -> None:
+    hosts = []
+
+    async def note(request: HttpRequest) -> HttpReply:
+        hosts.append(request.headers["host"])
+        return HttpReply(404)
+
+    async with serving(note, SocketAddr("::1", 0)) as address:
+        await client(f"http://{address}").request("GET", "key")
+        with pytest.raises(RelayUnavailable):
+            async with connect(f"http://{address}/relay", "any", proxy_url=None, max_message_bytes=1):
+                pass
+    assert hosts == [address, address]
 
 
 async def test_the_server_and_the_client_understand_each_other(client: Client) -> None:
