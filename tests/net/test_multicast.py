@@ -151,6 +151,6 @@ async def test_a_link_that_cannot_is_told_and_harms_no_other() -> None:
 @pytest.mark.parametrize("count", [MAX_LINKS - 1, MAX_LINKS, MAX_LINKS + 1])
 async def test_a_host_of_many_containers_is_on_so_many_links(count: int) -> None:
     async with on_loopback() as (multicast, _):
-        multicast.follow([Link(f"l{n}", n, loopback().addresses) for n in range(count)])
+        multicast.follow([Link(f"l{n}", loopback().index, loopback().addresses) for n in range(count)])
         assert len(multicast.links) == min(count, MAX_LINKS)
     assert set(GROUPS.values()) == {"224.0.0.251", "ff02::fb"}

@@ -13,6 +13,7 @@ import socket
 import struct
 import sys
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
@@ -31,6 +32,7 @@ BATCH = 64
 # Linux socket options (linux/in.h, in6.h). Turning them off stops a socket from receiving the multicast
 # groups that other sockets joined.
 _IP_MULTICAST_ALL, _IPV6_MULTICAST_ALL = 49, 29
+_SO_BINDTOIFINDEX = 62  # asm-generic/socket.h
 _is_linux = sys.platform == "linux"
 _binds_group = _is_linux
 _log = logging.getLogger(__name__)
@@ -62,6 +64,11 @@ class GroupSocket:
             udp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         if self.family == socket.AF_INET:
             own = next(one.ip.packed for one in link.addresses if one.version == 4)
+            if _is_linux:
+                # Recent kernels may hand a datagram to any socket that shares the address by SO_REUSEPORT,
+                # even that of another interface. Those that refuse this option are too old for that.
+                with suppress(OSError):
+                    udp.setsockopt(socket.SOL_SOCKET, _SO_BINDTOIFINDEX, link.index)
             udp.bind((self._group[0] if _binds_group else "", PORT))
             udp.setsockopt(
                 socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton(self._group[0]) + own

@@ -1,9 +1,11 @@
 """What a node tells others about its own addresses."""
 
+from ipaddress import ip_interface
 from unittest.mock import Mock
 
 import pytest
 
+from kukuri_sidecar.net.interfaces import Link
 from kukuri_sidecar.net.network_watch import SystemChange
 from kukuri_sidecar.node.config.fields import Config, NetConfig, RelayConfig
 from kukuri_sidecar.node.reachability import local_endpoint
@@ -29,6 +31,35 @@ def test_with_relays_only_no_address_is_told_even_if_one_is_known(mode, told):
     assert bool(ticket) is bool(told)
 
 
+def cards(index, *ips):
+    return [Link(f"card{index}", index, (ip_interface(ip),)) for ip in ips]
+
+
+def watching(monkeypatch, *links):
+    """Return an endpoint that has seen the first of ``links``, and the list of the changes that it tells."""
+    monkeypatch.setattr(local_endpoint, "ranked_links", Mock(side_effect=links))
+    changes = []
+    context = Mock(config=Config(), secret=SecretKey(bytes([1]) * 32), network_changed=changes.append)
+    dht = Mock(public_addresses=(), public_ports={}, voted={})
+    local = LocalEndpoint(context, Mock(bound=(), connections=()), dht, Mock(url=RELAY))
+    local.check()
+    return local, changes
+
+
+@pytest.mark.parametrize(
+    ("outer", "bridges", "told"),
+    [
+        (cards(4, "192.0.2.7"), cards(3, "172.17.0.1"), [NetworkChange.MOVED]),
+        (cards(2, "192.0.2.7"), cards(4, "172.17.0.1"), [NetworkChange.BRIDGES]),
+        (cards(2, "192.0.2.7") + cards(4, "fe80::1"), cards(3, "172.17.0.1"), []),
+    ],
+)
+def test_an_interface_that_is_made_anew_is_told_if_we_use_it(monkeypatch, outer, bridges, told):
+    local, changes = watching(monkeypatch, (cards(2, "192.0.2.7"), cards(3, "172.17.0.1")), (outer, bridges))
+    local.check()
+    assert changes == told
+
+
 @pytest.mark.parametrize(
     ("outer", "bridges", "cause", "has_moved"),
     [
@@ -42,15 +73,9 @@ def test_with_relays_only_no_address_is_told_even_if_one_is_known(mode, told):
 def test_a_move_is_told_and_outdates_what_the_old_network_showed(
     monkeypatch, outer, bridges, cause, has_moved
 ):
-    monkeypatch.setattr(
-        local_endpoint, "ranked_links", Mock(side_effect=[(["192.0.2.7"], []), (outer, bridges)])
+    local, changes = watching(
+        monkeypatch, (cards(2, "192.0.2.7"), []), (cards(2, *outer), cards(3, *bridges))
     )
-    monkeypatch.setattr(local_endpoint, "usable_addresses", tuple)
-    changes = []
-    context = Mock(config=Config(), secret=SecretKey(bytes([1]) * 32), network_changed=changes.append)
-    dht = Mock(public_addresses=(), public_ports={}, voted={})
-    local = LocalEndpoint(context, Mock(bound=(), connections=()), dht, Mock(url=RELAY))
-    local.check()
     local.seen_by_relay, local.is_udp_blocked = (SEEN,), True
     local.check(cause)
     assert any(NetworkChange.MOVED in one for one in changes) is has_moved

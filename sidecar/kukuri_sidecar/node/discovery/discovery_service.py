@@ -95,6 +95,9 @@ class DiscoveryService(Discovery, Service):
             self.addresses_changed()
         if change & (NetworkChange.UDP_RETURNED | NetworkChange.DHT_REPLACED):
             self.forgotten("dht")
+        # If a bridge is made anew with its former address, no new record reopens its sockets.
+        if NetworkChange.BRIDGES in change and (announcer := self._shared.nearby.announcer):
+            announcer.network_changed()
 
     def fill(self) -> Fill:
         """Return the usage of the record caches, as name -> (used, limit)."""
