@@ -13,6 +13,8 @@ class Obstacle(StrEnum):
     PROXY_LOGIN = "the proxy refuses our login"
     PROXY_FORBIDS = "the proxy refuses the connection"
     CERTIFICATE = "the certificate is not trusted"
+    RELAY_VERSION_DIFFERS = "the relay speaks no version of its protocol that we do"
+    RELAY_URL_UNLISTED = "the relay does not list this URL as its own"
 
 
 REMEDIES = {
@@ -25,6 +27,15 @@ REMEDIES = {
     Obstacle.PROXY_FORBIDS: "Ask its administrator to allow CONNECT to the server, or name another server.",
     Obstacle.CERTIFICATE: "If your organisation has a certificate authority of its own, add it to the trust "
     "store of the system; on Linux, `SSL_CERT_FILE` can name its file. Or check the URL and the clock.",
+    Obstacle.RELAY_VERSION_DIFFERS: "Update the app, or name another relay in `relay.urls`.",
+    Obstacle.RELAY_URL_UNLISTED: "Put the URL that its operator names into `relay.urls`, or have this one "
+    "added: to `--url` of `serve relay`, or to `relay_urls` of iroh-relay.",
+}
+# What iroh-relay 1.7.0 answers (src/server/http_server.rs, src/protos/handshake.rs), and ours too. Our
+# signature covers the URL, which is the only part of it that a relay can disagree with.
+RELAY_ANSWERS = {
+    "HTTP status 426": Obstacle.RELAY_VERSION_DIFFERS,
+    "denied: signature invalid": Obstacle.RELAY_URL_UNLISTED,
 }
 
 
