@@ -5,7 +5,13 @@ from asyncio import sleep
 import pytest
 
 from kukuri_sidecar.errors import NoAddresses
-from kukuri_sidecar.node.config.exposure import NOT_BY_NAME, ONLY_UDP, SEEN_BY_DNS, SEEN_BY_PKARR
+from kukuri_sidecar.node.config.exposure import (
+    NOT_AT_PKARR,
+    NOT_BY_NAME,
+    ONLY_UDP,
+    SEEN_BY_DNS,
+    SEEN_BY_PKARR,
+)
 from kukuri_sidecar.node.discovery.discovery_service import STAYS_AT_PKARR, STAYS_IN_DHT
 from kukuri_sidecar.node.rendezvous.rendezvous import STAYS_LISTED
 from kukuri_sidecar.wire.addr import EndpointAddr
@@ -129,7 +135,11 @@ async def test_what_stays_public_is_told_until_it_expires(town, change, warnings
     await ada.call("topic.join", topic="garden")
     await sleep(60)
     assert await still_public(ada) == ([], False)
-    told = set(await patch(ada, change)) - {SEEN_BY_PKARR, NOT_BY_NAME}
+    told = set(await patch(ada, change)) - {
+        SEEN_BY_PKARR,
+        NOT_BY_NAME,
+        NOT_AT_PKARR.format(field="enable_dht"),
+    }
     assert told == {one.format(url=PKARR_URL) for one in warnings}
     await sleep(1)
     sent = ada.router.bytes["DHT records"], ada.router.bytes["DHT announces"]

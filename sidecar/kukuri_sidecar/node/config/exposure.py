@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 from kukuri_sidecar.node.config.layers import Effective
 from kukuri_sidecar.node.config.meaning import bind_address
-from kukuri_sidecar.node.config.public_servers import rendezvous_relays
+from kukuri_sidecar.node.config.public_servers import is_on_loopback, narrowing_field, rendezvous_relays
 from kukuri_sidecar.wire.ticket import parse_peer
 
 SEEN_BY_PKARR = (
@@ -22,6 +22,10 @@ NOT_BY_NAME = (
     "relay.mode: `only` turns off the DHT and the local network, so topics no longer meet by name, unless a "
     "provider or a bootstrap peer introduces members: turn on `rendezvous.pkarr`, or join by invitations"
 )
+NOT_AT_PKARR = (
+    "{field}: with this setting, topics no longer meet by name at the pkarr relays either: set "
+    "`rendezvous.pkarr` to true to meet there, or to false to end this warning"
+)
 NO_KEEPERS_RELAY = (
     "{field}: the ticket of {keepers} names no relay and no look-up is on, so with `relay.mode: only` it is "
     "reached only if it uses this device's home relay: use a ticket that names the keeper's relay"
@@ -35,8 +39,13 @@ ONLY_UDP = (
 def exposure_warnings(effective: Effective) -> Iterator[str]:
     """Each warning begins with the field that causes it."""
     config = effective.config
+    has_listed_schemes = "rendezvous.schemes" in effective.origins
+    is_unsaid = config.rendezvous.pkarr is None and config.rendezvous.schemes and config.pkarr.relays
+    if is_unsaid and not is_on_loopback(config):
+        cause = narrowing_field(config, has_listed_schemes=has_listed_schemes)
+        if cause not in (None, "enable_pkarr", "relay.mode"):  # One says so itself, and one is told below.
+            yield NOT_AT_PKARR.format(field=cause)
     if config.relay.mode == "only":
-        has_listed_schemes = "rendezvous.schemes" in effective.origins
         meets_at_pkarr = bool(rendezvous_relays(config, has_listed_schemes=has_listed_schemes))
         if config.pkarr.relays and (config.enable_pkarr or meets_at_pkarr) and not config.net.proxy_url:
             yield SEEN_BY_PKARR

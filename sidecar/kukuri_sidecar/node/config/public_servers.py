@@ -59,16 +59,24 @@ def rendezvous_relays(config: Config, *, has_listed_schemes: bool) -> tuple[str,
     """Return the pkarr relays at which topics meet. A host that has narrowed its discovery must opt in."""
     is_on = config.rendezvous.pkarr
     if is_on is None:
-        nodes = config.dht.bootstrap_nodes
-        has_own_dht = not (_uses_public_dht(config) and set(nodes) <= set(PUBLIC_BOOTSTRAP_NODES))
-        is_on = (
-            not has_listed_schemes
-            and uses_dht(config)
-            and config.enable_pkarr
-            and "none" not in (config.publish.dht, config.publish.dns_pkarr)
-            and not (has_own_dht and _uses_public_pkarr(config))
-        )
+        is_on = narrowing_field(config, has_listed_schemes=has_listed_schemes) is None
     return tuple(config.pkarr.relays) if is_on else ()
+
+
+def narrowing_field(config: Config, *, has_listed_schemes: bool) -> str | None:
+    """Return the first field by which the host has narrowed its discovery, if any."""
+    nodes = config.dht.bootstrap_nodes
+    has_own_dht = not (_uses_public_dht(config) and set(nodes) <= set(PUBLIC_BOOTSTRAP_NODES))
+    narrows = {
+        "enable_pkarr": not config.enable_pkarr,
+        "relay.mode": config.relay.mode == "only",
+        "enable_dht": not config.enable_dht,
+        "rendezvous.schemes": has_listed_schemes,
+        "publish.dht": config.publish.dht == "none",
+        "publish.dns_pkarr": config.publish.dns_pkarr == "none",
+        "dht.bootstrap_nodes": has_own_dht and _uses_public_pkarr(config),
+    }
+    return next((field for field, is_narrowed in narrows.items() if is_narrowed), None)
 
 
 def check_test_guard(config: Config) -> None:
