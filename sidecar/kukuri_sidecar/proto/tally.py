@@ -11,12 +11,13 @@ MAX_SERVERS = 32
 class Tally:
     """Cumulative counts of queries by outcome. Cancelled queries are neither ``ok`` nor ``failed``."""
 
-    __slots__ = ("failed", "failing", "last_error", "last_reason", "ok", "ok_at", "queries")
+    __slots__ = ("failed", "failing", "is_waiting", "last_error", "last_reason", "ok", "ok_at", "queries")
 
     def __init__(self) -> None:
         self.queries = 0
         self.ok = 0
         self.failed = 0
+        self.is_waiting = False  # True if no query has had an outcome since the last one was sent.
         self.ok_at: float | None = None  # Time of the last answer, in monotonic seconds.
         self.last_error: str | None = None  # The error kind of the last failed query.
         self.last_reason = ""  # Its cause in words, if known.
@@ -26,6 +27,7 @@ class Tally:
     def asked(self) -> None:
         """Count a query that is being sent."""
         self.queries += 1
+        self.is_waiting = True
 
     def answered(self, server: str, now: float) -> None:
         """Count an answer, even if it says that nothing was found."""
@@ -42,6 +44,8 @@ class Tally:
     def forget(self) -> None:
         """Clear the per-server failure counts, after a change of servers or network. The totals stay."""
         self.failing.clear()
+        self.is_waiting = False
 
     def _note(self, server: str, failures: int) -> None:
+        self.is_waiting = False
         self.failing.renew(server, failures)

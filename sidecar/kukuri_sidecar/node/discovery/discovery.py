@@ -240,6 +240,11 @@ class Discovery:
             await race.run(self._telling(found, None), timeout_s=timeout_s)
         return race.errors
 
+    async def try_out(self, names: Sequence[str], endpoint_id: EndpointId, timeout_s: float) -> None:
+        """Look the endpoint up in these sources, only so that their tallies count the outcome."""
+        with self._race(endpoint_id, [one for one in map(self.provider, names) if one]) as race:
+            await race.run(lambda _: None, timeout_s=timeout_s)
+
     async def resolve(
         self,
         endpoint_id: EndpointId,

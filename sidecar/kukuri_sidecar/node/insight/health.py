@@ -97,6 +97,7 @@ class HealthVerdict(Struct, frozen=True):
 
 
 OFF = HealthVerdict("disabled", "switched off")
+UNANSWERED = HealthVerdict("starting", "a query has no answer yet")
 
 
 class Shown(Struct):
@@ -265,13 +266,13 @@ def _servers(tally: Tally | None, noun: str, now: float) -> HealthVerdict:
         return OFF
     asked = len(tally.failing)
     if not asked:
-        return HealthVerdict("idle", "nothing had to be asked yet")
+        return UNANSWERED if tally.is_waiting else HealthVerdict("idle", "nothing had to be asked yet")
     well = sum(not failures for failures in tally.failing.values())
     of_all = f"of {asked} {noun}{'s' if asked > 1 else ''}"
     if well and tally.ok_at is not None and now < tally.ok_at + RECENT_S:
         return HealthVerdict("ok", f"{well} {of_all} answer{'s' if well == 1 else ''}")
     if not list(tally.failing.values())[-1]:  # The last query was answered, but long ago.
-        return HealthVerdict("idle", "nothing had to be asked lately")
+        return UNANSWERED if tally.is_waiting else HealthVerdict("idle", "nothing had to be asked lately")
     is_chance = tally.ok > 0 and min(tally.failing.values()) < MAX_FAILURES
     detail = _explain([tally.last_reason]) or f"no answer {of_all}"
     return HealthVerdict("degraded" if is_chance else "failed", detail, tally.last_error)
