@@ -6,9 +6,9 @@ their length.
 
 from __future__ import annotations
 
-from httpcore2 import AsyncNetworkStream, ProxyError
 from socksio import socks5
 
+from kukuri_sidecar.net.http_library import AsyncNetworkStream, ProxyError
 from kukuri_sidecar.net.obstacles import Obstacle
 from kukuri_sidecar.wire.addr import HostPort
 
