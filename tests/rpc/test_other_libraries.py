@@ -68,7 +68,7 @@ def test_whole_numbers_count_as_integers_but_the_applications_stay(node: Host) -
 @pytest.mark.parametrize("number", ["1.5", "9007199254740993.0", "-9.007199254740993E15", "1e300"])
 def test_a_fraction_and_a_number_that_may_have_lost_digits_are_refused(host: Host, number: str) -> None:
     host.send(line("events.unsubscribe", "x", subscription=0).replace(b": 0}", f": {number}}}".encode()))
-    assert "without a fraction or an exponent" in host.read()["error"]["message"]
+    assert "such as 1 or 1.0" in host.read()["error"]["message"]
 
 
 def integers(type_: inspect.Type, wrap=lambda value: value) -> Iterator[Json]:

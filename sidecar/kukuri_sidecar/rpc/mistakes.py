@@ -19,7 +19,7 @@ _CUTOFF = 0.7  # Ours: `initialise` finds `initialize`, but `message` does not f
 type_info = cache(inspect.type_info)
 
 _TOPIC_ID = "pass the `topic_id` that `topic.join` returned"
-_WHOLE = "pass a whole number, and from 2^53 on write it without a fraction or an exponent"
+_WHOLE = "pass a whole number, such as 1 or 1.0; from 2^53 on, write only its digits"
 
 
 def did_you_mean(name: str, known: Sequence[str]) -> str | None:

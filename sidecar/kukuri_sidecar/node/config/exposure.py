@@ -23,8 +23,8 @@ NOT_BY_NAME = (
     "provider or a bootstrap peer introduces members: turn on `rendezvous.pkarr`, or join by invitations"
 )
 NOT_AT_PKARR = (
-    "{field}: with this setting, topics no longer meet by name at the pkarr relays either: set "
-    "`rendezvous.pkarr` to true to meet there, or to false to end this warning"
+    "{field}: this setting also stops topics from meeting by name at the pkarr relays, while invitations "
+    "still work: set `rendezvous.pkarr` to true to meet there, or to false to end this warning"
 )
 NO_KEEPERS_RELAY = (
     "{field}: the ticket of {keepers} names no relay and no look-up is on, so with `relay.mode: only` it is "

@@ -62,7 +62,8 @@ TEXTS = {  # code: (message, remedy)
     ),
     "no_way_to_meet": (
         "No way of finding members by name is in use, and no member's address is known.",
-        "Join by an invitation, or check `rendezvous`, `enable_dht` and `dht.bootstrap_nodes`.",
+        "Join by an invitation, or set `rendezvous.pkarr` to true. Unless `relay.mode` is `only`, "
+        "also check `enable_dht` and `dht.bootstrap_nodes`.",
     ),
     "peer_blocked": (
         "A known member is blocked on this device, or banned for a while.",
