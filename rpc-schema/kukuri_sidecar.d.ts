@@ -1594,7 +1594,7 @@ export interface LimitsConfig {
   publish_per_s?: number;
   /** Messages per second that one peer may send; twice as many in a burst. A peer that sends over 25 % more is slowed down, and banned if it continues. Default: 1000. */
   messages_per_s_per_peer?: number;
-  /** Bytes per second that one peer may send for topics. A peer that sends more is slowed down. Default: 4194304. */
+  /** Bytes per second that one peer may send for topics. A peer that sends more is slowed down. Unless it is set, the history and state that we fetch and keep do not count. Default: 4194304. */
   bytes_per_s_per_peer?: number;
   /** Inbound handshakes per second, from all peers together; twice as many in a burst. Under load, clients must first prove their address (QUIC Retry). Default: 40. */
   handshakes_per_s?: number;

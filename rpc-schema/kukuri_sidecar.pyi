@@ -1475,7 +1475,7 @@ class LimitsConfig(TypedDict, total=False):
     messages_per_s_per_peer: int
     """Messages per second that one peer may send; twice as many in a burst. A peer that sends over 25 % more is slowed down, and banned if it continues."""
     bytes_per_s_per_peer: int
-    """Bytes per second that one peer may send for topics. A peer that sends more is slowed down."""
+    """Bytes per second that one peer may send for topics. A peer that sends more is slowed down. Unless it is set, the history and state that we fetch and keep do not count."""
     handshakes_per_s: int
     """Inbound handshakes per second, from all peers together; twice as many in a burst. Under load, clients must first prove their address (QUIC Retry)."""
     connections_per_ip: int

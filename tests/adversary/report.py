@@ -18,7 +18,7 @@ from pathlib import Path
 
 import anyio
 
-from adversary import future_dates, strangers
+from adversary import future_dates, strangers, suppliers
 from adversary.arena import BACK_WITHIN_S, Conditions, Outcome, trial
 from adversary.gang import PROOF_BITS
 from adversary.histories import LIES
@@ -271,6 +271,7 @@ async def run(options: argparse.Namespace) -> list[str]:
         failed += await future_dates.show()
     if options.victim != RUST:
         failed += await strangers.show(options.only)
+        failed += await suppliers.show(options.only)
     return failed
 
 

@@ -63,10 +63,12 @@ class Stage:
     def __init__(self, stack: AsyncExitStack, frozen: bool) -> None:
         self._stack, self._frozen = stack, frozen
 
-    async def start(self, contents: Sequence[bytes] = (), **history: int) -> Sidecar:
+    async def start(
+        self, contents: Sequence[bytes] = (), line: Sequence[str] | None = None, **history: int
+    ) -> Sidecar:
         folder = Path(self._stack.enter_context(tempfile.TemporaryDirectory()))
         await anyio.to_thread.run_sync(put_history, folder, contents)
-        host = await self._stack.enter_async_context(sidecar(frozen=self._frozen))
+        host = await self._stack.enter_async_context(sidecar(frozen=self._frozen, line=line))
         await host.call("initialize", api_version=1, data_dir=str(folder), config=LOOPBACK)
         host.info = await host.call("node.info")
         await host.call("events.subscribe", types=["topic.neighbor_up"])
