@@ -18,7 +18,7 @@ SPELLINGS = {
     "https://user:word@e.example/Path?query#fragment": "https://e.example/Path/",
     "http://[2001:DB8:0::1]:81/a//": "http://[2001:db8::1]:81/a//",
     "https://f.example/../a/./b/%2E./c\\d/..": "https://f.example/a/c/",
-    "https://g.example/{a}|^%7e": "https://g.example/%7Ba%7D|^%7e/",
+    "https://g.example/{a}|^%7e": "https://g.example/%7Ba%7D|%5E%7e/",
 }
 
 

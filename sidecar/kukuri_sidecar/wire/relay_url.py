@@ -15,7 +15,7 @@ from urllib.parse import quote, urlsplit
 from kukuri_sidecar.errors import DecodeError
 
 _DEFAULT_PORTS = {"http": 80, "https": 443}
-_UNESCAPED = "".join(one for one in string.punctuation if one not in '"<>`{}')
+_UNESCAPED = "".join(one for one in string.punctuation if one not in '"<>^`{}')
 
 
 def canonical_relay_url(url: str) -> str:
