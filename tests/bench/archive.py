@@ -47,6 +47,7 @@ class Bench:
         self._stored, self._newcomer, self._per_topic = (n // divisor for n in (STORED, NEWCOMER, PER_TOPIC))
         self._frozen = frozen
         self._near: Fetch | None = None
+        self._call_ms: list[float] = []  # The answer times during the latest fetch.
 
     @asynccontextmanager
     async def _member(
@@ -140,10 +141,21 @@ class Bench:
                 pids = newcomer.process.pid, provider.process.pid
                 before, start = [cpu_seconds(pid) for pid in pids], time.perf_counter()
                 await _join(newcomer, provider.address)
-                await _synced(newcomer, self._newcomer)
+                async with anyio.create_task_group() as tasks:
+                    tasks.start_soon(self._call_meanwhile, newcomer)
+                    await _synced(newcomer, self._newcomer)
+                    tasks.cancel_scope.cancel()
                 seconds = time.perf_counter() - start
                 cpu_s = [cpu_seconds(pid) - was for pid, was in zip(pids, before, strict=True)]
                 return Fetch(seconds, cpu_s[0], cpu_s[1], peak_rss_mb(pids[0]))
+
+    async def _call_meanwhile(self, host: Sidecar) -> None:
+        self._call_ms = []
+        while True:
+            start = time.perf_counter()
+            await host.call("ping")
+            self._call_ms.append(1000 * (time.perf_counter() - start))
+            await anyio.sleep(2 * POLL_S)
 
     def _theirs(self, round_trip_ms: int) -> Fetch:
         with tempfile.TemporaryDirectory(dir=CACHE) as folder:
@@ -169,6 +181,7 @@ class Bench:
         cpu = [f"{one.newcomer_cpu_s:.1f} + {one.provider_cpu_s:.1f} s" for one in (ours, theirs)]
         return [
             time_row("A newcomer's 100,000: time (Hypercore)", ours, theirs, 0.8),
+            goal_row("A call to the newcomer meanwhile: p99", quantile(self._call_ms, 0.99), 15, "ms", 1),
             Row(
                 "CPU time of newcomer + provider (Hypercore)",
                 f"{cpu[0]} ({cpu[1]})",

@@ -62,8 +62,8 @@ async def beside_rust(folder):
         Row(
             "rate beside Rust",
             f"{rate:.2f} ({100 / our_s:.0f} and {100 / their_s:.0f} MB/s)",
-            ">= 0.3",
-            rate >= 0.3,
+            ">= 0.5",
+            rate >= 0.5,
         )
     )
     print(
