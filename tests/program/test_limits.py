@@ -109,7 +109,7 @@ OF_ONE = """
 KEPT_FULL = """
     node.peers.narrow_paths.MAX_ADDRESSES net.source_addresses.MAX_PEERS
     node.shared_state.layouts.MAX_LAYOUT_BYTES
-    node.storage.writer.MAX_READ_FILES
+    node.storage.writer.MAX_READ_FILES proto.quic.endpoint.MAX_UNREACHED
     node.storage.writer.MAX_OPEN_FILES node.peers.address_book.MAX_PEERS node.peers.records.MAX_RECORDS
     node.peers.address_book.MAX_STRANGERS node.topics.remembered.MAX_MEMBERS_PER_TOPIC
     node.persistence.memory.MAX_PEERS node.persistence.memory.MAX_RECORDS node.persistence.memory.MAX_TOPICS
