@@ -24,7 +24,7 @@ from typing import Any
 import anyio
 from archive import PAGE, PATIENCE_S, TOPIC_ID, goal_row, table_of
 from archive_messages import AUTHORS, CACHE, keys_of
-from host import peak_rss_mb
+from host import cpu_seconds, peak_rss_mb
 from kukuri_client import Kukuri
 from query_stores import CHANNELS, QUIET, cached_store
 from rows import Row, median
@@ -36,6 +36,8 @@ SAMPLES, UNREAD, PAGED, FETCHED = 100, 100, 100_000, 200_000
 PLAIN = "A plain page of 50"
 # The ratios of 0.4.0, below a million messages and from there on.
 RELEASED_SEARCH, RELEASED_INDEXING = (4.1, 5.4), (1.37, 1.66)
+FOLDED_GOAL, RELEASED_FOLDED = 1.5, 2.3  # times the CPU time of a plain search; the second is of 0.10.0
+SEARCHES = 3
 PARTS = ("answers", "newcomer")
 
 
@@ -63,6 +65,7 @@ class Bench:
                 search_s += more_s
             assert not page["messages"]
             rows.append(goal_row("Peak memory", peak_rss_mb(host.process.pid), 100, "MB", 0))
+            rows.append(await _folded_search(host))
         paging_s = await anyio.to_thread.run_sync(self._paging_s, folder)
         value = f"{search_s:.2f} s ({paging_s:.2f} s): {paging_s / search_s:.1f} times faster"
         name, speed = "A search without a hit (paging in Python)", paging_s / search_s
@@ -154,6 +157,25 @@ async def _pages(host: Sidecar) -> list[Row]:
         for name, ms in medians.items()
     ]
     return [Row(PLAIN, f"{plain:.2f} ms"), *rows]
+
+
+async def _folded_search(host: Sidecar) -> Row:
+    """Call this last, as it rebuilds the index in its larger form."""
+    await _timed(host, "topic.history", folded=True)
+    cpu_s = {False: 0.0, True: 0.0}
+    for folded in (False, True) * SEARCHES:
+        before_s = cpu_seconds(host.process.pid)
+        _, page = await _timed(host, "topic.history", search="roses tulips", folded=folded)
+        assert (page["messages"], page["before"]) == ([], None)
+        cpu_s[folded] += (cpu_seconds(host.process.pid) - before_s) / SEARCHES
+    cost = cpu_s[True] / cpu_s[False]
+    name, value = (
+        "A folded search (a plain one)",
+        f"{cpu_s[True]:.2f} s ({cpu_s[False]:.2f} s): {cost:.2f} times",
+    )
+    return Row(
+        name, value, f"{FOLDED_GOAL} times", cost <= FOLDED_GOAL, beside_release=cost / RELEASED_FOLDED
+    )
 
 
 def _read_marks(posts: list[Json]) -> dict[str, int]:

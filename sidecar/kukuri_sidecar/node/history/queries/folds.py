@@ -32,6 +32,8 @@ _POSTS = "WITH posts(at, name, conversation, whose) AS (VALUES {})"
 _OF_POST = "target = name AND talk = conversation"
 _EDITS = f"""{_POSTS} SELECT at, (SELECT arrival FROM folds_links WHERE {_OF_POST} AND emoji IS NULL
     AND writer = whose ORDER BY number DESC, position DESC LIMIT 1) AS edit FROM posts WHERE edit NOT NULL"""  # noqa: S608
+_EDITED = """SELECT key FROM json_each(?)
+    WHERE EXISTS (SELECT 1 FROM folds_links WHERE target = value AND talk = 0 AND emoji IS NULL)"""
 _NUMBERED = "FROM folds_links WHERE target = ? AND talk = ? AND emoji IS NULL AND writer = ? AND number > 0"
 _NEWEST = f"ORDER BY 2 DESC, position DESC LIMIT {MAX_MERGED}"
 _ALL_EDITS = f"SELECT arrival, number {_NUMBERED} {_NEWEST}"
@@ -95,6 +97,10 @@ class Folds:
         for at, edit in self._edits(messages, self._posts(messages)).items():
             contents[at] = Content(edited(contents[at], edit.fields) or contents[at].payload)
         return contents
+
+    def named_by_edits(self, names: Sequence[bytes]) -> set[int]:
+        """Return the indices of the ids that anybody's edit names outside private conversations."""
+        return {at for (at,) in self._query(_EDITED, (str(list(map(self._keys.target, names))),))}
 
     def edit_of(self, message: Found) -> Edit | None:
         """Return the sum of a message's edits."""
