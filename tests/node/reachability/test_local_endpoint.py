@@ -31,6 +31,16 @@ def test_with_relays_only_no_address_is_told_even_if_one_is_known(mode, told):
     assert bool(ticket) is bool(told)
 
 
+def test_own_addresses_are_worked_out_once_for_each_change(monkeypatch):
+    monkeypatch.setattr(local_endpoint, "own_addresses", spy := Mock(wraps=local_endpoint.own_addresses))
+    context, dht = Mock(config=Config(), secret=SecretKey(bytes([1]) * 32)), Mock(public_addresses=[])
+    local = LocalEndpoint(context, Mock(bound=()), dht, Mock(url=RELAY))
+    assert local.addresses() == local.addresses() == ()
+    dht.public_addresses.append(SEEN)
+    assert local.addresses() == local.addresses() == (SEEN,)
+    assert spy.call_count == 2
+
+
 def cards(index, *ips):
     return [Link(f"card{index}", index, (ip_interface(ip),)) for ip in ips]
 

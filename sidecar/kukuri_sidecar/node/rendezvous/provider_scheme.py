@@ -56,8 +56,9 @@ class ProviderScheme:
         own_id = self._peers.own_id
         while True:
             changes = self._registry.changes
-            ticket = self._own_ticket()
-            self._counters.lookups += bool(self._registry.names("rendezvous"))
+            has_providers = bool(self._registry.names("rendezvous"))
+            ticket = self._own_ticket() if has_providers else None
+            self._counters.lookups += has_providers
             self.stopwatch.restart()
             asked = self._registry.ask("rendezvous", own_id, topic_id=self._topic_id, ticket=ticket)
             async with aclosing(asked) as answers:
