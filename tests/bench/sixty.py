@@ -36,6 +36,7 @@ from peers.launcher import from_source
 
 MOST_MB = 100
 MOST_START, MOST_NEARLY_EMPTY_START = 3.5, 2.0  # times the CPU time of an empty profile
+MOST_SCREEN = 3.3  # the same for the first screen: a sixth less than 0.10.0 takes with the large profile
 RELAY_PORT = 8443  # the same in each run, as the indexed profiles are kept
 PLAIN_USES = {
     "search": sixty_uses.search,
@@ -66,8 +67,8 @@ def measure(
         if "empty" in parts:
             costs = [sixty_uses.bare_start(one, nearly_empty() / "ada", turns) for one in alone]
             yield _memory_row("nearly empty: initialize", costs)
-            pairs = [(bare.cpu_s or 0, full.cpu_s or 0) for bare, full in zip(empty, costs, strict=True)]
-            yield _as_goal(_start_row("nearly empty", costs, empty, MOST_NEARLY_EMPTY_START), pairs)
+            row = _start_row("nearly empty: initialize", costs, empty, MOST_NEARLY_EMPTY_START)
+            yield _as_goal(row, _pairs(empty, costs))
         for size in sizes:
             for use in (one for one in USES if one in parts):
                 results = [_use(use, one, filled(size), turns) for one in versions]
@@ -134,7 +135,11 @@ def _rows(size: str, results: list[Costs], empty: list[Cost]) -> Iterator[Row]:
         costs = [one[name] for one in results]
         yield _peak_row(size, name, costs)
         if name == "initialize":
-            yield _start_row(size, costs, empty, MOST_START)
+            yield _start_row(f"{size}: initialize", costs, empty, MOST_START)
+        elif name == "first screen":
+            yield _as_goal(
+                _start_row(f"{size}: first screen", costs, empty, MOST_SCREEN), _pairs(empty, costs)
+            )
 
 
 def _peak_row(size: str, name: str, costs: list[Cost]) -> Row:
@@ -147,9 +152,13 @@ def _memory_row(name: str, costs: list[Cost], most_mb: float = MOST_MB) -> Row:
     return Row(name, _beside(texts), f"under {most_mb:.1f} MB", ours.mb < most_mb, {**ours._asdict()})
 
 
-def _start_row(size: str, costs: list[Cost], empty: list[Cost], most: float) -> Row:
+def _start_row(name: str, costs: list[Cost], empty: list[Cost], most: float) -> Row:
     ratios = [*map(_cpu_ratio, costs, empty)]
-    return _ratio_row(f"{size}: initialize / empty", ["CPU"] * len(costs), ratios, most)
+    return _ratio_row(f"{name} / empty", ["CPU"] * len(costs), ratios, most)
+
+
+def _pairs(empty: list[Cost], costs: list[Cost]) -> list[tuple[float, float]]:
+    return [(bare.cpu_s or 0, full.cpu_s or 0) for bare, full in zip(empty, costs, strict=True)]
 
 
 def _ratio_row(name: str, texts: list[str], ratios: list[float], most: float) -> Row:
