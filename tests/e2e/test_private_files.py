@@ -44,7 +44,7 @@ async def test_a_third_member_is_not_asked_and_cannot_open_the_file_with_any_key
     content = os.urandom(100_000)
     async with (
         node(data_dir=named(tmp_path / "cem")) as cem,
-        node(data_dir=named(tmp_path / "ben")) as ben,
+        node(data_dir=named(tmp_path / "ben"), config={"limits": {"spare_bytes": 0}}) as ben,
         node() as ada,
         node() as phone,
     ):
