@@ -50,7 +50,7 @@ def blocking() -> None:
         calls += [node.subscribe, node.sidecar.subscribe, process.subscribe, process.wait, events.get]
         calls += [partial(node.provide, "x", resolve=print), partial(node.join, "x"), partial(room.send, "x")]
         calls += [loop.get, watch.get, room.messages, room.leave]
-        with node._changed:  # Any thread may hold a lock at the moment of a fork.
+        with node._lock:  # Any thread may hold a lock at the moment of a fork.
             in_worker(partial(all_fail, *calls))
 
         if not (child := os.fork()):

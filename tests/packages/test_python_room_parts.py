@@ -59,11 +59,13 @@ def test_an_empty_or_missing_value_never_widens_a_filter():
 def test_a_read_waits_for_all_earlier_writes_and_no_later_one():
     writes = Writes(None, None)
     first, second, later = (writes.call("state.set") for _ in range(3))
-    _, _, read, _ = map(next, (first, second, writes.pass_by(), later))
-    for write in (first, second):
-        assert not read.poll()
+    _, _, wait, _ = map(next, (first, second, read := writes.pass_by(), later))
+    for write in (second, first):
+        assert not wait.poll()
         write.close()
-    assert read.poll()
+        assert wait.poll()
+        wait = next(read, None)
+    assert wait is None
 
 
 def test_the_pause_grows_anew_after_each_long_run(monkeypatch):

@@ -47,7 +47,8 @@ class AsyncSidecar:
         self._started: Process | None = None
         self._outbox: deque[bytes | None] = deque()  # None closes the sidecar's stdin
         self._session = Session(self._queue)
-        self._waiters = AsyncWaiters()
+        self._waiters = AsyncWaiters()  # for the end of the process or of a pipe
+        self._writer = AsyncWaiters()
         self._pumps: list[anyio.CancelScope] = []  # one scope for each task that still serves a pipe
 
     @classmethod
@@ -196,7 +197,7 @@ class AsyncSidecar:
 
     def _queue(self, line: bytes | None) -> None:
         self._outbox.append(line)
-        self._waiters.wake()
+        self._writer.wake()
 
     async def _pump(self, serve: Callable[[], Awaitable[None]], scope: anyio.CancelScope) -> None:
         try:
@@ -213,7 +214,7 @@ class AsyncSidecar:
         # A broken pipe means that the process has exited, which `_read` reports.
         with suppress(OSError, anyio.BrokenResourceError):
             async with pipe:
-                while line := (await self._waiters.until(lambda: self._outbox, None)).popleft():
+                while line := (await self._writer.until(lambda: self._outbox, None)).popleft():
                     await pipe.send(line)
 
     async def _read(self) -> None:

@@ -35,9 +35,9 @@ class Room(Protocol):
 class LastingNames:
     """Follows the names of one room, once ``is_on``."""
 
-    def __init__(self, room: Room) -> None:
+    def __init__(self, room: Room, adopting: list[LastingNames]) -> None:
         self.is_on = False
-        self.must_adopt = False  # The node then runs `adopt`.
+        self._adopting = adopting  # those whose `adopt` the node is to run
         self._is_chosen = False  # The app has set the name in this group, so the account's does not fill in.
         self._outdated: set[str] = set()  # the account's earlier names, which this group may still have
         self._room, self._first_name = room, room.name
@@ -76,13 +76,20 @@ class LastingNames:
 
     def may_adopt(self, before: str | None = None) -> None:
         """Note that the account's name, which was ``before``, may be missing here."""
-        self.must_adopt = self._is_active()
-        if before and self.must_adopt:
-            self._outdated.add(before)
+        self.cancel_adoption()
+        if self._is_active():
+            self._adopting.append(self)
+            if before:
+                self._outdated.add(before)
+
+    def cancel_adoption(self) -> None:
+        """Undo ``may_adopt``."""
+        if self in self._adopting:
+            self._adopting.remove(self)
 
     def adopt(self, account_name: Callable[[], Steps[str | None]]) -> Steps[None]:
         """Take the account's name if the person has none here, or an outdated one."""
-        self.must_adopt = False
+        self.cancel_adoption()
         name, outdated = (yield from account_name()), set(self._outdated)
 
         def is_due(present: str | None) -> bool:

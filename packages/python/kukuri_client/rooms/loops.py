@@ -34,6 +34,7 @@ class Host(Protocol):
     has_profile: bool
     early_bound: SharedBound
     unfollows: deque[Cursor]  # the cursors that the node is to end
+    may_lag: bool  # A loop may be behind without a cursor. Otherwise the node looks at none.
 
 
 @dataclass(eq=False)
@@ -204,6 +205,7 @@ class Loops:
         )
         self._forget_ended()
         self.all.append(loop)
+        self._host.may_lag = True
         if early and rereads:
             loop.owed, loop.spare = early.left + early.dropped - early.dropped_unstored, {}
         if early:
@@ -255,7 +257,7 @@ class Loops:
                 continue
             # A history that forgets nothing can keep the messages for a full loop, while other rooms go on.
             if is_stored and self.is_forever and loop.bytes > MAX_UNREAD_BYTES and not loop.is_behind:
-                loop.is_behind = loop.is_paused = True
+                loop.is_behind = loop.is_paused = self._host.may_lag = True
             if not loop.is_behind:
                 loop.position = self._position
             if message and not (loop.is_behind and is_stored):
@@ -388,7 +390,7 @@ class Loops:
     def _stop(self, loop: Loop) -> None:
         if loop.cursor:
             self._host.unfollows.append(loop.cursor)
-        loop.cursor = None
+        loop.cursor, self._host.may_lag = None, True
 
     def _note_return(self, entry: Json) -> None:
         """A message that is unhidden or restored comes as a late one, and can be retracted anew."""

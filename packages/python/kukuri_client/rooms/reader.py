@@ -6,7 +6,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable, Container
 
-from kukuri_client.rooms.steps import Steps, Until
+from kukuri_client.rooms.steps import Bell, Steps, Until
 from kukuri_client.rooms.values import Message
 
 MAX_UNREAD_BYTES = 8 << 20
@@ -25,6 +25,7 @@ class Reader:
         self.has_ended = False
         self.error: Exception | None = None
         self._queue: deque[Message] = deque()
+        self._bell = Bell()
         self._retracted = retracted
         self._copies: Counter[str] = Counter()  # how often each id is queued
         self._dropped: dict[str, int] = {}  # how many of those, from the first on, are to be skipped
@@ -37,6 +38,7 @@ class Reader:
             self._queue.append(message)
             self._copies[message.id] += 1
             self.bytes += cost_of(message)
+            self._bell.ring()
 
     def drop(self, message_id: str) -> None:
         """Skip what is queued of a message, but not what comes after an unhiding."""
@@ -47,6 +49,7 @@ class Reader:
         """End the loop after what is queued, with ``error`` if there is one."""
         if not self.has_ended:
             self.has_ended, self.error = True, error
+            self._bell.ring()
 
     def close(self) -> None:
         """End the loop at once."""
@@ -73,11 +76,12 @@ class Reader:
         if message.id in self._dropped:
             self._dropped[message.id] += 1
         self.bytes += cost_of(message)
+        self._bell.ring()
 
     def take(self, timeout_s: float | None) -> Steps[Message | None]:
         """Return the next message, or None at the end."""
         began, left_s = time.monotonic(), timeout_s
-        while (yield Until(lambda: self._queue or self.has_ended, left_s)):
+        while (yield Until(lambda: self._queue or self.has_ended, left_s, self._bell)):
             if not self._queue:
                 if self.at_end:
                     yield from self.at_end()

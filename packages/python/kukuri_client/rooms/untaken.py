@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kukuri_client.errors import RpcError
-from kukuri_client.rooms.steps import Steps, Until
+from kukuri_client.rooms.steps import Bell, Steps, Until
 from kukuri_client.session import Json
 
 VERDICT_S = 35.0  # The sidecar waits 30 s for a neighbour's verdict. Later, its event must have been lost.
@@ -25,6 +25,7 @@ class Untaken:
         self._waiting: list[Json] = []  # the results of their publishes, each of which gains an "outcome"
         self._early: dict[str, str] | None = None  # those that come while a publish awaits its answer
         self._is_over = False
+        self._bell = Bell()
 
     def publish(self, call: Steps[Json]) -> Steps[Json]:
         """Run one ``topic.publish`` at a time. If its result has ``expires_in_ms``, ``wait`` must follow."""
@@ -45,6 +46,7 @@ class Untaken:
             outcome = yield Until(
                 lambda: sent["outcome"] or (self._is_over and "ended"),
                 sent["expires_in_ms"] / 1000 + VERDICT_S,
+                self._bell,
             )
         finally:
             self._waiting = [one for one in self._waiting if one is not sent]
@@ -60,6 +62,7 @@ class Untaken:
         for sent in self._waiting:
             if sent["message_id"] == message_id:
                 sent["outcome"] = state
+                self._bell.ring()
         if self._early is not None:
             self._early[message_id] = state
 
@@ -67,7 +70,9 @@ class Untaken:
         """Fail the sends that wait, as their messages have gone with the process."""
         for sent in self._waiting:
             sent["outcome"] = sent["outcome"] or "stopped"
+        self._bell.ring()
 
     def end(self) -> None:
         """Fail the sends that wait, and those whose answer is still on its way."""
         self._is_over = True
+        self._bell.ring()

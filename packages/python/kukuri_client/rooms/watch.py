@@ -11,7 +11,7 @@ from typing import Any
 
 from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.rooms.copies import copy_of
-from kukuri_client.rooms.steps import Steps, Until
+from kukuri_client.rooms.steps import Bell, Steps, Until
 from kukuri_client.rooms.values import Entry
 from kukuri_client.session import Json
 
@@ -133,6 +133,7 @@ class Watcher:
         self._prefix, self._run, self._page = prefix, run, page
         self._view: View | None = None
         self._is_loading = self._has_ended = False
+        self._bell = Bell()
         self._failures = 0
         self._error: Exception | None = None
 
@@ -140,20 +141,24 @@ class Watcher:
         """Take a ``state.changed`` of the process ``run``."""
         if self._view and self._view.run == run:
             self._view.hear(version, [entry for entry in entries if entry.key.startswith(self._prefix)])
+            self._bell.ring()
 
     def undo_edits(self) -> None:
         """After a failed write, give a reader that has edited a value in place the stored one again."""
         if self._view:
             self._view.undo_edits()
+            self._bell.ring()
 
     def reload(self) -> None:
         """Drop the view, because changes may be missing."""
         self._view = None
+        self._bell.ring()
 
     def end(self, error: Exception | None = None) -> None:
         """End the loop after a view that is ready, with ``error`` if there is one."""
         if not self._has_ended:
             self._has_ended, self._error = True, error
+            self._bell.ring()
 
     def close(self) -> None:
         """End the loop at once."""
@@ -165,7 +170,9 @@ class Watcher:
         deadline = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
         while True:
             left_s = None if timeout_s is None else max(0.0, deadline - time.monotonic())
-            is_due = yield Until(lambda: self._is_ready or self._has_ended or self._must_load, left_s)
+            is_due = yield Until(
+                lambda: self._is_ready or self._has_ended or self._must_load, left_s, self._bell
+            )
             if self._view and self._is_ready:
                 return self._view.take()
             if self._error:
@@ -210,3 +217,4 @@ class Watcher:
             self._is_loading = False
             if not is_filled:
                 self._view = None
+            self._bell.ring()

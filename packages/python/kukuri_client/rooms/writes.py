@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any, Protocol
 from weakref import WeakKeyDictionary
 
-from kukuri_client.rooms.steps import Calls, Start, Steps, Until
+from kukuri_client.rooms.steps import Calls, Line, Start, Steps, Until
 from kukuri_client.session import Json, Request
 
 MAX_AHEAD = 63  # a node's open writes beyond one for each room; the sidecar runs 288 calls of all kinds
@@ -42,16 +43,17 @@ class Writes:
 
     def __init__(self, node: object, room: Room) -> None:
         self._node, self._room = node, room
-        self._line: list[_Write] = []
+        self._line: Line[_Write] = Line()
         self._is_sending = False
 
     def call(self, method: str, **params: Any) -> Steps[Any]:
         """Write after those that came earlier."""
         write = _Write(method, params)
-        self._line.append(write)
+        self._line.add(write)
         try:
+            yield Until(lambda: write.answer or self._line.first is write, bell=self._line.bell_of(write))
             while True:
-                yield Until(lambda: write.answer or (self._line[0] is write and not self._is_sending))
+                yield Until(lambda: write.answer or not self._is_sending)
                 if write.answer:
                     return write.answer.outcome(0)
                 if len(self._line) == 1 or not self._next_round():
@@ -62,8 +64,7 @@ class Writes:
 
     def pass_by(self) -> Steps[None]:
         """Wait for the earlier writes, without holding up later ones."""
-        if earlier := set(self._line):
-            yield Until(lambda: earlier.isdisjoint(self._line[:1]))
+        return self._line.pass_by()
 
     def _send_alone(self, write: _Write) -> Steps[Any]:
         """Only such a write can join the room again and be repeated without being overtaken."""
@@ -77,7 +78,7 @@ class Writes:
         if self._is_sending or self._room.is_lost or self._room.is_leaving or self._room.why_over:
             return []
         writes, chars = [], 0
-        for write in self._line[: 1 + MAX_AHEAD - _ahead.get(self._node, 0)]:
+        for write in islice(self._line, 1 + MAX_AHEAD - _ahead.get(self._node, 0)):
             chars += len(json.dumps(write.params))
             if write.answer or write.must_rejoin or chars > MAX_ROUND_CHARS:
                 break
@@ -114,6 +115,7 @@ class Writes:
                 if not request.is_done:
                     request.finish(None, failure)
                 writes[at].answer = request
+                self._line.bell_of(writes[at]).ring()
             if count < len(writes):
                 writes[count].must_rejoin = True
 
