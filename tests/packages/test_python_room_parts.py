@@ -1,5 +1,7 @@
 """The rules of the Python client's rooms that need no sidecar."""
 
+from types import SimpleNamespace
+
 import pytest
 from kukuri_client.restarts import Restarts
 from kukuri_client.rooms.joins import MAX_WAYS, Joins
@@ -57,7 +59,7 @@ def test_an_empty_or_missing_value_never_widens_a_filter():
 
 
 def test_a_read_waits_for_all_earlier_writes_and_no_later_one():
-    writes = Writes(None, None)
+    writes = Writes(None, SimpleNamespace(call=lambda method: None))
     first, second, later = (writes.call("state.set") for _ in range(3))
     _, _, wait, _ = map(next, (first, second, read := writes.pass_by(), later))
     for write in (second, first):

@@ -128,7 +128,8 @@ def views(tasks: Tasks) -> None:
 def lonely_sends(tasks: Tasks) -> None:
     def send():
         sent = {"message_id": tasks.rng.choice("abc"), "expires_in_ms": 0}
-        yield from untaken.wait((yield from untaken.publish(answer(sent))))
+        untaken.add(sent)
+        yield from untaken.wait(sent)
 
     untaken = Untaken()
     tasks.play(*[lambda: tasks.start(send())] * 3, partial(untaken.hear, "a", "acked"), untaken.stopped)

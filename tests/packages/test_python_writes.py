@@ -48,6 +48,46 @@ async def test_writes_keep_their_order_and_errors_through_a_cancellation_and_a_l
         assert heard == [at for at in range(200) if at != 90]
 
 
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_messages_go_together_only_while_nobody_takes_them(options):
+    async with aio.Kukuri.open("writes-test", **options) as node, asyncio.timeout(4 * DEADLINE_S):
+        room = await node.join("together", history=True)
+        rounds, call_all, heard = [], node.sidecar._call_all, room.messages()
+        node.sidecar._call_all = lambda requests: rounds.append(len(requests)) or call_all(requests)
+        first = await room.send({"at": -1})
+        odd = {40: lambda: room.edit(first.id, {"at": 40}), 45: lambda: room.send("x" * 262_100)}
+        calls = (odd[at]() if at in odd else room.send({"at": at}) for at in range(60))
+        ends = await asyncio.gather(*calls, return_exceptions=True)
+        assert ends.pop(45).kind == "message_too_large"
+        assert [(await anext(heard)).id for _ in range(60)] == [sent.id for sent in (first, *ends)]
+        assert max(rounds) >= 16
+
+        async with aio.Kukuri.open("writes-test", **options) as other:
+            await other.join(await room.invite())
+            while (await room.send("anybody?")).state != "accepted":
+                await room.synced()
+            rounds.clear()
+            await asyncio.gather(*map(room.send, range(10)))
+            assert not rounds
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_messages_that_went_together_each_wait_for_a_member(options):
+    async with aio.Kukuri.open("writes-test", **options) as node, asyncio.timeout(4 * DEADLINE_S):
+        room = await node.join("unstored")
+        sends = asyncio.gather(*map(room.send, range(20)))
+        await asyncio.sleep(0)
+        await room.preview_leave()  # It waits until the sidecar has them all.
+        assert not sends.done()
+        async with aio.Kukuri.open("writes-test", **options) as other:
+            heard = (await other.join(await room.invite())).messages()
+            assert [(sent.id, sent.state) for sent in await sends] == [
+                ((await anext(heard)).id, "accepted") for _ in range(20)
+            ]
+
+
 @pytest.mark.long
 def test_threads_write_side_by_side(options):
     with Kukuri.open("writes-test", **options) as node, ThreadPoolExecutor(16) as threads:

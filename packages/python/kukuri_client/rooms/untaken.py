@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from kukuri_client.errors import RpcError
 from kukuri_client.rooms.steps import Bell, Steps, Until
 from kukuri_client.session import Json
@@ -27,18 +30,21 @@ class Untaken:
         self._is_over = False
         self._bell = Bell()
 
-    def publish(self, call: Steps[Json]) -> Steps[Json]:
-        """Run one ``topic.publish`` at a time. If its result has ``expires_in_ms``, ``wait`` must follow."""
-        early: dict[str, str] = {}
-        self._early = early
+    @contextmanager
+    def publishing(self) -> Iterator[None]:
+        """Keep the events that overtake their answers. Only one such block may run at a time."""
+        self._early = {}
         try:
-            sent = yield from call
+            yield
         finally:
             self._early = None
+
+    def add(self, sent: Json) -> None:
+        """Within ``publishing``, take the result of a ``topic.publish``."""
         if "expires_in_ms" in sent:
-            sent["outcome"] = early.get(sent["message_id"])
-            self._waiting.append(sent)
-        return sent
+            sent["outcome"] = (self._early or {}).get(sent["message_id"])
+            if not sent["outcome"]:
+                self._waiting.append(sent)
 
     def wait(self, sent: Json) -> Steps[None]:
         """Wait until a neighbour has taken the message. Raises RpcError."""
@@ -63,6 +69,8 @@ class Untaken:
             if sent["message_id"] == message_id:
                 sent["outcome"] = state
                 self._bell.ring()
+        # The sender may have been cancelled before it began to wait.
+        self._waiting = [sent for sent in self._waiting if not sent["outcome"]]
         if self._early is not None:
             self._early[message_id] = state
 

@@ -31,11 +31,13 @@ class Room(Protocol):
 
 
 @dataclass(eq=False)
-class _Write:
+class Write:
+    """A call in the line. Only one that went in a round has an ``answer``."""
+
     method: str
     params: Json
     answer: Request | None = None
-    must_rejoin: bool = False
+    goes_alone: bool = False
 
 
 class Writes:
@@ -43,12 +45,19 @@ class Writes:
 
     def __init__(self, node: object, room: Room) -> None:
         self._node, self._room = node, room
-        self._line: Line[_Write] = Line()
+        self._line: Line[Write] = Line()
         self._is_sending = False
+        self._width = 1 + MAX_AHEAD  # how many may go together
 
     def call(self, method: str, **params: Any) -> Steps[Any]:
         """Write after those that came earlier."""
-        write = _Write(method, params)
+        return self._in_line(Write(method, params), self._room.call(method, **params))
+
+    def pass_by(self) -> Steps[None]:
+        """Wait for the earlier writes, without holding up later ones."""
+        return self._line.pass_by()
+
+    def _in_line(self, write: Write, alone: Steps[Any]) -> Steps[Any]:
         self._line.add(write)
         try:
             yield Until(lambda: write.answer or self._line.first is write, bell=self._line.bell_of(write))
@@ -56,31 +65,27 @@ class Writes:
                 yield Until(lambda: write.answer or not self._is_sending)
                 if write.answer:
                     return write.answer.outcome(0)
-                if len(self._line) == 1 or not self._next_round():
-                    return (yield from self._send_alone(write))
+                if len(self._line) == 1 or self._width == 1 or not self._next_round():
+                    return (yield from self._send_alone(alone))
                 yield from self._start_round()
         finally:
             self._line.remove(write)
 
-    def pass_by(self) -> Steps[None]:
-        """Wait for the earlier writes, without holding up later ones."""
-        return self._line.pass_by()
-
-    def _send_alone(self, write: _Write) -> Steps[Any]:
+    def _send_alone(self, alone: Steps[Any]) -> Steps[Any]:
         """Only such a write can join the room again and be repeated without being overtaken."""
         self._is_sending = True
         try:
-            return (yield from self._room.call(write.method, **write.params))
+            return (yield from alone)
         finally:
             self._is_sending = False
 
-    def _next_round(self) -> list[_Write]:
+    def _next_round(self) -> list[Write]:
         if self._is_sending or self._room.is_lost or self._room.is_leaving or self._room.why_over:
             return []
         writes, chars = [], 0
-        for write in islice(self._line, 1 + MAX_AHEAD - _ahead.get(self._node, 0)):
+        for write in islice(self._line, min(self._width, 1 + MAX_AHEAD - _ahead.get(self._node, 0))):
             chars += len(json.dumps(write.params))
-            if write.answer or write.must_rejoin or chars > MAX_ROUND_CHARS:
+            if write.answer or write.goes_alone or chars > MAX_ROUND_CHARS:
                 break
             writes.append(write)
         return writes
@@ -98,7 +103,7 @@ class Writes:
         yield Start(send(), lambda: False)
         yield Until(lambda: has_begun or self._room.why_over)
 
-    def _send_round(self, writes: Sequence[_Write]) -> Steps[None]:
+    def _send_round(self, writes: Sequence[Write]) -> Steps[None]:
         requests = [Request(one.method, {"topic_id": self._room.id, **one.params}) for one in writes]
         failure: Exception = RuntimeError("this node was closed")
         self._is_sending = True
@@ -117,7 +122,7 @@ class Writes:
                 writes[at].answer = request
                 self._line.bell_of(writes[at]).ring()
             if count < len(writes):
-                writes[count].must_rejoin = True
+                writes[count].goes_alone = True
 
 
 def _count_ended(requests: Sequence[Request]) -> int:
