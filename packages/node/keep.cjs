@@ -30,6 +30,7 @@ class KeptSidecar {
   #settings = new KeptSettings();
   #providers = new KeptProviders();
   #subscribed = Promise.resolve(); // resolves when every subscription so far has been answered
+  #ahead = 0; // how many subscriptions and calls a new call must not overtake
   #failure = null; // why no process is started any more
   #end = new AbortController();
   /** For the bridge: the process's state as the Tauri plugin words it, and the functions to call when it changes. */
@@ -70,12 +71,26 @@ class KeptSidecar {
   /** As Sidecar.call; the time-out includes waiting for a process. */
   async call(method, params = {}, options = {}) {
     const { timeoutMs = timeoutOf(method), signal } = knownOptions("call", options, CALL_OPTIONS);
+    const sender = (sidecar, given) => (...call) => this.#send(sidecar, ...call, { timeoutMs, signal: given, [HOLDER]: options[HOLDER] });
+    // Waiting costs more than a small call, and leaves a timer behind.
+    if (this.state.phase === "running" && this.#ahead === 0) {
+      const send = sender(this.#process, signal);
+      // A patch that is aborted before it is sent must not reach the next process either.
+      return await this.#settings.call(method, params, Promise.resolve().then(() => signal?.throwIfAborted() ?? send));
+    }
     const late = AbortSignal.timeout(timerMs(timeoutMs));
     const given = signal ? AbortSignal.any([signal, late]) : late;
     // A subscription that was begun before this call must get its events.
     const ready = unless(given, this.#subscribed).then(() => unless(given, this.#ready.promise));
-    const sender = (sidecar) => (...call) => this.#send(sidecar, ...call, { timeoutMs, signal: given, [HOLDER]: options[HOLDER] });
-    return await this.#settings.call(method, params, (this.#process ? ready : this.#unlessForgotten(method, ready, late)).then(sender));
+    const sending = (this.#process ? ready : this.#unlessForgotten(method, ready, late)).then((sidecar) => sender(sidecar, given));
+    this.#stayBehind(sending);
+    return await this.#settings.call(method, params, sending);
+  }
+
+  #stayBehind(promise) {
+    const pass = () => this.#ahead--;
+    this.#ahead++;
+    promise.then(pass, pass);
   }
 
   #send(sidecar, method, params, options) {
@@ -108,6 +123,7 @@ class KeptSidecar {
       () => {}, // close() ends the feeds
     );
     this.#subscribed = this.#subscribed.then(() => followed);
+    this.#stayBehind(this.#subscribed);
     if (this.#end.signal.aborted || this.#failure) feed.end(this.#failure);
     return events;
   }

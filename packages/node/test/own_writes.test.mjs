@@ -6,7 +6,7 @@ import { entriesStore, entryStore } from "../stores.mjs";
 import { eventually, range, startNodes } from "../testing/nodes.mjs";
 import { until } from "../testing/ports.mjs";
 import { killSidecar } from "../testing/real_sidecar.mjs";
-import { prefixScope, Watch } from "../watch.mjs";
+import { prefixScope, View, Watch } from "../watch.mjs";
 
 const { nodes: [node], close } = await startNodes(1);
 after(close);
@@ -87,6 +87,22 @@ test("the view of a dead process never counts as having a write of the next one"
   watch.reload();
   await next;
   assert.equal(isReached, true);
+});
+
+test("a watch sleeps through changes to other keys, unless it needs their version", async (t) => {
+  const watch = new Watch({ run: () => 1 }, prefixScope("ours/", () => ({ version: 0, entries: [], next: null })));
+  await watch.next();
+  const next = watch.next();
+  const takes = t.mock.method(View.prototype, "take");
+  const hear = async (version, key) => watch.hear(1, version, [{ key, value: version }]);
+  for (const version of [1, 2, 3]) await hear(version, "theirs");
+  assert.equal(takes.mock.callCount(), 0);
+  await hear(4, "ours/a");
+  assert.equal((await next).value.length, 1);
+  const reached = new Promise((resolve) => watch.expect(5, resolve));
+  const last = watch.next();
+  await hear(5, "theirs");
+  await Promise.all([reached, last]);
 });
 
 test("a malformed key fails only its own store", async (t) => {

@@ -15,7 +15,8 @@ def require_json(value: object, what: str, path: tuple[object, ...] = (), seen: 
         if isinstance(value, dict) and not all(isinstance(key, str) for key in value):
             raise TypeError(f"JSON cannot hold keys that are not text: use str(key) ({_place(what, path)})")
         for key, one in value.items() if isinstance(value, dict) else enumerate(value):
-            require_json(one, what, (*path, key), (*seen, id(value)))
+            if not isinstance(one, (str, int)):  # Most are, and a call for each takes longer than encoding.
+                require_json(one, what, (*path, key), (*seen, id(value)))
     elif isinstance(value, (bytes, bytearray, memoryview)):
         raise TypeError(f"JSON cannot hold bytes: send them alone, or share them ({_place(what, path)})")
     elif not isinstance(value, float):

@@ -219,7 +219,7 @@ def encode(data: object, what: str = "the data") -> bytes:
     if isinstance(data, (bytes, bytearray, memoryview)):
         return b"\0" + bytes(data)
     require_json(data, what)
-    text = json.dumps(data, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
+    text = _ENCODER.encode(data)
     return text.encode(errors="backslashreplace")  # A lone surrogate becomes its JSON escape.
 
 
@@ -228,14 +228,19 @@ def decode(payload: bytes) -> Any:
     if payload[:1] == b"\0":
         return payload[1:]
     try:
-        text = payload.decode("utf-8-sig")
+        text = payload.decode().removeprefix("\ufeff")
     except UnicodeDecodeError:
         return payload
     try:
-        return json.loads(text, parse_constant=_not_json)
+        return _DECODER.decode(text)
     except (ValueError, RecursionError):
         return text
 
 
 def _not_json(constant: str) -> NoReturn:
     raise ValueError(constant)
+
+
+# `json.dumps` and `json.loads` would make these anew for each value.
+_ENCODER = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False)
+_DECODER = json.JSONDecoder(parse_constant=_not_json)
