@@ -127,8 +127,9 @@ bench-hiding: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="
 bench-refusing: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--source --posts 8000"]: erasing 80,000 posts of a refused author, and what another topic notices
 	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/refusing.py $(ARGS)
 
-bench-everyday: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) $(JS_TOOLS) ## [ARGS=--source]: a changed cell, a badge, a count and a mark, in a small room and in one of ten times the size
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/everyday.py $(ARGS)
+bench-everyday: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) $(JS_TOOLS) ## [ARGS="--source --only send leave"]: everyday calls at two sizes, through each client beside bare JSON-RPC (3 minutes)
+	@build/need.sh node chromium
+	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/everyday.py $(ARGS)
 
 bench-queries: $(CAN_TEST) $(BINARY) ## [ARGS="--messages 100000 --only answers"]: channels, jumps, badges and searches among a million messages; catching up with an index
 	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/queries.py $(ARGS)

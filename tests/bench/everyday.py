@@ -1,8 +1,9 @@
 """What an app repeats all day, in a small room and in one of ten times the size (docs/performance.md).
 
-    make bench-everyday [ARGS=--source]
+    make bench-everyday [ARGS="--source --only send leave --hosts async page"]
 
-Linux. The figures are CPU time. It fails if the large room takes more than twice as much.
+Linux. The figures are CPU time. It fails if the large room takes more than twice as much. A second
+table makes the same calls through each interface, and fails if one grows twice as fast as its work.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from random import Random
 import anyio
 from archive_messages import keys_of
 from archive_stores import add_to_store
+from everyday_calls import CASES, HOSTS, compare
 from host import cpu_seconds
 from rows import Row, median, table
 
@@ -30,7 +32,7 @@ from kukuri_sidecar.wire.envelope import FLAG_LOGGED
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.keys import SecretKey
 from peers.launcher import command
-from peers.sidecar import Sidecar, node, sidecar
+from peers.sidecar import ROOT, Sidecar, node, sidecar
 
 SIZES, AUTHORS, SAMPLES, MOST = (600, 6_000), 20, 60, 2
 POST = json.dumps({"channel": "garden", "text": "The roses by our old gate need more water"}).encode()
@@ -101,10 +103,9 @@ def row_of(name: str, small_ms: float, large_ms: float) -> Row:
     )
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--source", action="store_true", help="run the sources, not the frozen program")
-    frozen, ids = not parser.parse_args().source, {}
+def rooms_of_two_sizes(frozen: bool) -> bool:
+    """Print the table, and return whether it fails."""
+    ids = {}
     with tempfile.TemporaryDirectory() as folder:
         for size in SIZES:
             contents = list(messages(size))
@@ -115,6 +116,22 @@ def main() -> int:
     rows.insert(0, row_of("One cell of a table changes (500, 5,000 rows)", *one_cell(frozen)))
     print(table(rows))
     return any(row.fails for row in rows)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--source", action="store_true", help="run the sources, not the frozen program")
+    parser.add_argument("--only", nargs="+", choices=["rooms", *CASES], default=["rooms", *CASES])
+    parser.add_argument("--hosts", nargs="+", choices=HOSTS, default=HOSTS)
+    parser.add_argument("--packages", type=Path, default=ROOT / "packages", help="other clients to measure")
+    options, too_steep = parser.parse_args(), []
+    fails = "rooms" in options.only and rooms_of_two_sizes(not options.source)
+    if names := [name for name in CASES if name in options.only]:
+        with tempfile.TemporaryDirectory() as folder:
+            program = command(not options.source)
+            too_steep = compare(Path(folder), program, options.packages.resolve(), options.hosts, names)
+        print(*too_steep, sep="\n")
+    return fails or bool(too_steep)
 
 
 if __name__ == "__main__":
