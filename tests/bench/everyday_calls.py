@@ -24,7 +24,7 @@ from kits.terminal_kit import NOBODY
 from peers.sidecar import DEADLINE_S, ROOT
 
 HOSTS = ("node", "blocking", "async", "page", "terminal")
-TURNS, MOST, SETTLE_S = 3, 2, 0.05
+TURNS, MOST, SETTLE_S = 3, 2, 0.03
 LIMITS = {"publish_per_s": 100_000, "messages_per_s_per_peer": 100_000}
 CONFIG = {**LOCAL, "enable_dht": False, "relay": {"mode": "disabled"}, "limits": LIMITS}
 
@@ -61,8 +61,8 @@ CASES = {
     "fetch": Case("`fetch` of {} kB that are here", 50, (20, 8), 10),
     "receipts": Case("`synced` with {} unsent files", 5, (60, 30), 10),
     "preview": Case("`previewLeave` with {} unsent files", 5, (40, 20), 10),
-    "leave": Case("`join` and `leave` beside {} rooms", 5, (3, 3), 1),
-    "refuse": Case("`refuse` and undo beside {} rooms", 5, (20, 20), 1),
+    "leave": Case("`join` and `leave` beside {} rooms", 5, (2, 2), 1),
+    "refuse": Case("`refuse` and undo beside {} rooms", 5, (10, 10), 1),
 }
 
 
@@ -197,7 +197,9 @@ def started(kind: str, friend: Kukuri, folder: Path, program: list[str], package
 
 def measure(hosts: dict[str, Host], name: str, size: int, repeats: int) -> dict[str, float]:
     """Other programs and cold caches only ever add time, so the least of the turns counts."""
-    offered = {kind: host for kind, host in hosts.items() if host.prepare(name, size)}
+    with ThreadPoolExecutor(len(hosts)) as threads:
+        is_offered = {kind: threads.submit(host.prepare, name, size) for kind, host in hosts.items()}
+    offered = {kind: host for kind, host in hosts.items() if is_offered[kind].result()}
     turns = [{kind: host.cpu_ms(repeats) for kind, host in offered.items()} for _ in range(TURNS)]
     return {kind: min(turn[kind] for turn in turns) for kind in offered}
 

@@ -54,7 +54,7 @@ class Sends(Writes):
         began = time.monotonic()
         with self._untaken.publishing():
             yield from super()._send_round(writes)
-            self._note([write.answer and write.answer.result for write in writes], began)
+            self._note([write.answer.result if write.answer else None for write in writes], began)
 
     def _note(self, results: Sequence[Json | None], began: float) -> None:
         for sent in filter(None, results):
