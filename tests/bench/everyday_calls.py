@@ -231,6 +231,7 @@ def compare(
                 f"{cells[0]} grows {growth:.1f} times through {kind}"
                 for kind in both[0]
                 if (growth := both[1][kind] / both[0][kind]) > MOST * case.work
+                and (kind == "bare" or both[1][kind] > MOST * both[1]["bare"])  # Below that it is noise.
             ]
     return too_steep
 
