@@ -1,5 +1,6 @@
 """A join takes its turn after every ending that has begun, in both Python clients."""
 
+import asyncio
 import queue
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -52,6 +53,20 @@ def test_a_join_after_a_leave_gives_a_new_room(host):
     left.result(DEADLINE_S)
     assert room is not old
     assert_works(host, room)
+
+
+def test_a_join_comes_after_a_leave_whose_task_has_not_yet_run():
+    async def rejoin(old):
+        left = asyncio.create_task(old.leave())
+        room = await host.node.join("again", history=True)
+        await left
+        return room
+
+    with opened("asyncio", config=DIRECT) as host:
+        old = host.do(host.node.join, "again", history=True)
+        room = host.do(rejoin, old)
+        assert room is not old
+        assert_works(host, room)
 
 
 def test_a_join_after_a_refused_leave_gives_the_same_room(host):
