@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::error::{Error, Result};
-use crate::paths::resolve_ahead;
+use crate::real_path::resolve_ahead;
 
 const MATCHING: MatchOptions = MatchOptions {
     case_sensitive: cfg!(target_os = "linux"),

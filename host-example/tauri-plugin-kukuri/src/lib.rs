@@ -19,6 +19,7 @@ mod loads;
 mod paths;
 mod process;
 mod providers;
+mod real_path;
 mod restore;
 mod scope;
 mod settings;

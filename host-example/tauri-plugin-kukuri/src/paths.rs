@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use serde_json::Value;
 
 use crate::deny::DeniedPath;
+use crate::real_path::resolve;
 
 /// What the app has granted while it runs, and the profile, which no grant includes.
 pub(crate) struct Grants {
@@ -49,22 +50,6 @@ impl PathScope {
             self.hide(blob);
         }
     }
-}
-
-/// The path without links and `..`. Its last part need not exist.
-fn resolve(path: &Path) -> Option<PathBuf> {
-    if !path.is_absolute() {
-        return None;
-    }
-    match path.symlink_metadata() {
-        Ok(_) => path.canonicalize().ok(),
-        Err(_) => Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?)),
-    }
-}
-
-/// The same for a path of which several parts do not exist yet, as the download of a folder may make them.
-pub(crate) fn resolve_ahead(path: &Path) -> Option<PathBuf> {
-    resolve(path).or_else(|| Some(resolve_ahead(path.parent()?)?.join(path.file_name()?)))
 }
 
 #[cfg(all(test, unix))]
