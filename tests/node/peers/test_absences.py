@@ -53,7 +53,7 @@ def gaps(entries):
 async def test_an_absent_friend_gets_four_dials_and_then_rare_ones_however_many_rooms_miss_him(world, rooms):
     a, b = await parted(world, rooms)
     assert len(a.endpoint.dials) == QUICK_DIALS
-    a.peers.dial_with(finder := Finder())
+    a.finder = finder = Finder()
     for _ in range(32):
         a.topics.met(TOPIC, b.id)  # as after reading an old roster
         await anyio.sleep(60)

@@ -139,7 +139,7 @@ def dead(network: int, count: int = 8) -> list[SocketAddr]:
 
 
 def seek(node: Node, *sources: DiscoveryProvider) -> None:
-    node.peers.dial_with(Raced(sources))
+    node.finder = Raced(sources)
 
 
 async def time_to_connect(a: Node, hint: PeerHint) -> float:
@@ -343,10 +343,7 @@ async def test_an_address_that_has_answered_another_protocol_may_be_dialled_ofte
 
 async def test_gossip_about_private_networks_that_are_not_ours_is_dropped(world: World) -> None:
     a = await world.node()
-    a.peers.dial_with(
-        None,
-        lambda: [SocketAddr("10.1.0.5", 1)],
-    )
+    a.own_addresses = [SocketAddr("10.1.0.5", 1)]
     somebody = EndpointId(bytes([9]) * 32)
     hosts = [HostPort(host, 22) for host in ("127.0.0.1", "192.168.0.1", "10.1.7.7", "45.1.2.3")]
     a.peers.learn(PeerHint(somebody, tuple(hosts)), "gossip")

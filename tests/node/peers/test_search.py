@@ -62,7 +62,7 @@ def finder() -> Finder:
 
 async def seeker(world: World, finder: Finder, **config: object) -> Node:
     node = await world.node(**config)
-    node.peers.dial_with(finder)
+    node.finder = finder
     return node
 
 

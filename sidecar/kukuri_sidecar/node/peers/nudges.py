@@ -47,9 +47,10 @@ class Nudges:
         context: NodeContext,
         send: Callable[[list[Datagram]], None],
         heard: Callable[[SocketAddr, EndpointId | None], None],
+        may_send: Callable[[EndpointId, Place], bool] = lambda *_: True,
     ) -> None:
         self.tasks: TaskGroup | None = None  # Host names are looked up here.
-        self.may_send: Callable[[EndpointId, Place], bool] = lambda *_: True
+        self.may_send = may_send
         self._context = context
         self._send = send
         self._heard = heard
