@@ -11,7 +11,8 @@ from pathlib import Path
 import limits_page
 
 # The folders in which a cited path may begin.
-BASES = ("", "sidecar/kukuri_sidecar", "sidecar/kukuri_sidecar/node", "host-example/tauri", "templates/react")
+PACKAGES = (f"sidecar/kukuri_sidecar/{one}" for one in ("assembly", "rooms", "node"))
+BASES = ("", "sidecar/kukuri_sidecar", *PACKAGES, "host-example/tauri", "templates/react")
 SOURCES = {".py", ".pyi", ".rs", ".mjs", ".ts", ".sh", ".toml", ".yml", ".spec", ".mk"}
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 FENCED = re.compile(r"^ *(```|~~~).*?^ *\1", re.MULTILINE | re.DOTALL)

@@ -130,8 +130,8 @@ sim-dht: $(CAN_TEST) ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core 
 mutants: $(CAN_TEST) $(TINYBASE) ## [ONLY="backup freed"] [DRAW=50 IN="node/dht proto/dht" SEED=7]: put listed or random faults into the program: does make test notice each?
 	PYTHONPATH=tests $(PY) -m $(if $(DRAW),mutants.draw --count $(DRAW) $(SEED:%=--seed %) $(IN),mutants.report $(ONLY)) $(ARGS)
 
-reach: $(CAN_TEST) $(TINYBASE) $(DHT_JS) ## FILE=node/groups/hiding.py[:LINE]: the tests that run this source; the first call takes as long as make test
+reach: $(CAN_TEST) $(TINYBASE) $(DHT_JS) ## FILE=rooms/groups/hiding.py[:LINE]: the tests that run this source; the first call takes as long as make test
 	@PYTHONPATH=tests $(PY) -m mutants.reach "$(FILE)" $(ARGS)
 
-guards: $(CAN_TEST) $(TINYBASE) ## [ARGS="node/groups --diff main"] [ARGS="--kept --drop 60"]: the checks that never refuse anything in make test
+guards: $(CAN_TEST) $(TINYBASE) ## [ARGS="rooms/groups --diff main"] [ARGS="--kept --drop 60"]: the checks that never refuse anything in make test
 	PYTHONPATH=tests $(PY) -m mutants.guards $(ARGS)

@@ -1,6 +1,6 @@
 """Structs for the metrics and the health of a node.
 
-``node.insight`` fills in these structs. RPC responses and diagnostics use them directly.
+``assembly.insight`` fills in these structs. RPC responses and diagnostics use them directly.
 """
 
 from __future__ import annotations

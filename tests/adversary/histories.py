@@ -8,8 +8,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 
 from adversary.gang import RNG, Gang, Intruder, Target, shown
-from kukuri_sidecar.node.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM
 from kukuri_sidecar.proto.history.limits import AHEAD_MS
+from kukuri_sidecar.rooms.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM
 from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body
 from kukuri_sidecar.wire.envelope import seal
 from kukuri_sidecar.wire.gossip_messages import FrameReader, Neighbor, Priority, frame

@@ -20,14 +20,14 @@ import anyio
 
 from adversary.gang import RNG, Gang, Intruder, Target
 from kits.public_kit import FIRST_MS, FOREVER, TOPIC, author, count, posts, put_history
-from kukuri_sidecar.node.history.ledger import SCHEMA
-from kukuri_sidecar.node.history.public.store import PublicStore
 from kukuri_sidecar.node.peers.authors import AuthorRules
-from kukuri_sidecar.node.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM
 from kukuri_sidecar.node.storage.database import Database
 from kukuri_sidecar.node.storage.writer import Writer
 from kukuri_sidecar.proto.history import answers
 from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.rooms.history.ledger import SCHEMA
+from kukuri_sidecar.rooms.history.public.store import PublicStore
+from kukuri_sidecar.rooms.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM
 from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.gossip_messages import FrameReader, Neighbor, Priority, frame
@@ -45,8 +45,8 @@ from kukuri_sidecar.wire.reconcile import (
     decode_reconcile,
     encode_reconcile,
 )
-from node.history.stores import settle
 from peers.sidecar import LOOPBACK, Sidecar, sidecar
+from rooms.history.stores import settle
 
 MAX_BYTES, POST_BYTES, FLOOD = 4 << 20, 400, 24_000  # The flood is three times what the reader keeps.
 FLOOD_MS, HOUR_MS = FIRST_MS + 10**9, 3_600_000

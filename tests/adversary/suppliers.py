@@ -17,7 +17,7 @@ from adversary.gang import Gang, Intruder, Target
 from adversary.strangers import Stage, stage
 from kits.public_kit import FIRST_MS, TOPIC, posts
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM
+from kukuri_sidecar.rooms.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM
 from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body
 from kukuri_sidecar.wire.gossip_messages import FrameReader, Neighbor, Priority, frame
 from kukuri_sidecar.wire.ids import EndpointId, TopicId

@@ -13,18 +13,18 @@ from typing import Literal
 from archive_messages import CACHE, envelopes, keys_of
 
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.node.history import ledger
-from kukuri_sidecar.node.history.files import file_name
-from kukuri_sidecar.node.history.ledger import SCHEMA
-from kukuri_sidecar.node.history.store import HistoryStore
-from kukuri_sidecar.node.replication import sums
 from kukuri_sidecar.node.storage.database import Database
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.rooms.history import ledger
+from kukuri_sidecar.rooms.history.files import file_name
+from kukuri_sidecar.rooms.history.ledger import SCHEMA
+from kukuri_sidecar.rooms.history.store import HistoryStore
+from kukuri_sidecar.rooms.replication import sums
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.history import position_of
 from kukuri_sidecar.wire.reconcile import Kind
-from node.history.stores import inline_writer, settle
+from rooms.history.stores import inline_writer, settle
 
 DIFFERENCES, FLUSHED_ROWS = 10, 2_000
 Lacks = Literal["none", "even", "odd"]

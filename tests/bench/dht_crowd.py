@@ -14,7 +14,7 @@ from random import SystemRandom
 
 import anyio
 
-from kukuri_sidecar.node.servers.dht_server import DhtServer, DhtServerOptions
+from kukuri_sidecar.assembly.servers.dht_server import DhtServer, DhtServerOptions
 from kukuri_sidecar.wire.addr import SocketAddr
 
 

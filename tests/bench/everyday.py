@@ -26,7 +26,7 @@ from everyday_calls import CASES, HOSTS, compare
 from host import cpu_seconds
 from rows import Row, median, table
 
-from kukuri_sidecar.node.history.files import file_name
+from kukuri_sidecar.rooms.history.files import file_name
 from kukuri_sidecar.wire.access import SharedKeyAccess
 from kukuri_sidecar.wire.envelope import FLAG_LOGGED
 from kukuri_sidecar.wire.hashes import message_id

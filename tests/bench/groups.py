@@ -22,12 +22,12 @@ from signed import LATE_S, MESSAGE_BYTES, PROFILES, RATE
 from talk import HERE, SidecarPair, answered, exchange
 
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.node.groups.log_file import RECEIPT, SWEPT, LogFile
-from kukuri_sidecar.node.groups.names import log_name
-from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.rooms.groups.log_file import RECEIPT, SWEPT, LogFile
+from kukuri_sidecar.rooms.groups.names import log_name
+from kukuri_sidecar.rooms.persistence.memory import Memory
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import encode_record
 from kukuri_sidecar.wire.keys import SecretKey

@@ -29,7 +29,7 @@ from host import cpu_seconds, peak_rss_mb
 from rows import Row
 from sixty_groups import device, set_clock
 
-from kukuri_sidecar.node.history.files import file_name
+from kukuri_sidecar.rooms.history.files import file_name
 from kukuri_sidecar.wire.envelope import FLAG_LOGGED
 from kukuri_sidecar.wire.hashes import message_id
 from peers.sidecar import LOOPBACK, Json, Sidecar, sidecar

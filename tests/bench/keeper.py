@@ -28,18 +28,18 @@ import msgspec
 
 from bench.keeper_users import GROUPS_PER_USER, NO_SERVERS, Founded, User, found, seed_of
 from bench.rows import Row
+from kukuri_sidecar.assembly.servers.enrolled import QUOTA_BYTES
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.enrolled_table import Row as Enrolment
 from kukuri_sidecar.event_loop import make_runner
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.node.groups.log_file import LogFile
-from kukuri_sidecar.node.groups.names import log_name
-from kukuri_sidecar.node.history.files import file_name
-from kukuri_sidecar.node.persistence.memory import Memory
-from kukuri_sidecar.node.servers.enrolled import QUOTA_BYTES
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
-from kukuri_sidecar.node.servers.enrolled_table import Row as Enrolment
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.gossip.config import MembershipConfig
+from kukuri_sidecar.rooms.groups.log_file import LogFile
+from kukuri_sidecar.rooms.groups.names import log_name
+from kukuri_sidecar.rooms.history.files import file_name
+from kukuri_sidecar.rooms.persistence.memory import Memory
 from kukuri_sidecar.wire.keys import SecretKey
 from peers import launcher, released
 from sim.town.system import OURS, released_program

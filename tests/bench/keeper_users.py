@@ -62,10 +62,10 @@ class User:
         return sum(len(one.store) for one in self.node.history.open.values())
 
     async def start(self, tasks, **config):
-        options = self._module("node.startup").NodeOptions(
+        options = self._module("assembly.startup").NodeOptions(
             ephemeral=True, secret_key_seed=self.seed, config=NO_SERVERS | config
         )
-        self.node = await self._module("node.node").Node.open(options, lambda event: None)
+        self.node = await self._module("assembly.node").Node.open(options, lambda event: None)
         await tasks.start(self.node.run)
         return self
 

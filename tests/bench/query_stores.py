@@ -14,7 +14,7 @@ from random import Random
 from archive_messages import AUTHORS, CACHE, FIRST_MS, STEP_MS, keys_of
 from archive_stores import STORES, add_to_store
 
-from kukuri_sidecar.node.history.files import file_name
+from kukuri_sidecar.rooms.history.files import file_name
 from kukuri_sidecar.wire.access import SharedKeyAccess
 from kukuri_sidecar.wire.envelope import FLAG_LOGGED
 from kukuri_sidecar.wire.keys import SecretKey

@@ -21,9 +21,9 @@ import anyio
 
 from e2e.hosts import until
 from kits.room_secrets import key_hex_of
-from kukuri_sidecar.node.node import Node
+from kukuri_sidecar.assembly.node import Node
+from kukuri_sidecar.assembly.startup import NodeOptions
 from kukuri_sidecar.node.peers.link import Frame
-from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.topics.presence import Presence
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.gossip.events import Received

@@ -14,7 +14,7 @@ from statistics import median
 
 import anyio
 
-from kukuri_sidecar.node.startup import NodeOptions, begin, open_profile
+from kukuri_sidecar.assembly.startup import NodeOptions, begin, open_profile
 from peers.sidecar import LOOPBACK, node
 
 GROUPS, ROUNDS, BUDGET_MS = 60, 31, 20

@@ -26,10 +26,10 @@ from sixty_groups import GROUPS, device, set_clock
 from sixty_host import Sidecar, Version, require
 from sixty_profiles import _cached, nearly_empty
 
-from kukuri_sidecar.node.blobs.constants import MAX_BLOBS
-from kukuri_sidecar.node.blobs.directory import DATA_SUFFIX
-from kukuri_sidecar.node.blobs.records import Use
-from kukuri_sidecar.node.room_files.spares import MAX_SPARES
+from kukuri_sidecar.rooms.blobs.constants import MAX_BLOBS
+from kukuri_sidecar.rooms.blobs.directory import DATA_SUFFIX
+from kukuri_sidecar.rooms.blobs.records import Use
+from kukuri_sidecar.rooms.room_files.spares import MAX_SPARES
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.blob_request import encode_blob_ticket
 from kukuri_sidecar.wire.ids import BlobHash, EndpointId

@@ -20,7 +20,7 @@ from sixty_host import Sidecar, Version, require
 from sixty_profiles import DAY_MS
 from sixty_uses import MEETING_S, scratch
 
-from kukuri_sidecar.node.history.files import file_name
+from kukuri_sidecar.rooms.history.files import file_name
 from kukuri_sidecar.wire.access import SharedKeyAccess
 from kukuri_sidecar.wire.envelope import FLAG_LOGGED
 from kukuri_sidecar.wire.keys import SecretKey

@@ -27,8 +27,8 @@ from archive_stores import add_entries
 from sixty_groups import DAYS, FRIENDS, GROUPS, address_of, device, set_clock
 
 from kits.account_kit import until
-from kukuri_sidecar.node.history.files import file_name
 from kukuri_sidecar.proto.group.access import GroupAccess
+from kukuri_sidecar.rooms.history.files import file_name
 from kukuri_sidecar.wire.envelope import FLAG_LOGGED
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import retraction_scope

@@ -53,9 +53,9 @@ def address(number: int) -> str:
 
 async def crowd(peers: int, topics: int) -> None:
     """Run idle nodes; print their addresses and end with stdin."""
+    from kukuri_sidecar.assembly.node import Node
+    from kukuri_sidecar.assembly.startup import NodeOptions
     from kukuri_sidecar.events import Event
-    from kukuri_sidecar.node.node import Node
-    from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.node.topics.settings import JoinRequest
     from kukuri_sidecar.wire.ids import TopicId
 

@@ -26,7 +26,7 @@ from archive_stores import STORES, add_to_store
 from host import peak_rss_mb
 from rows import Row, median
 
-from kukuri_sidecar.node.history.files import file_name
+from kukuri_sidecar.rooms.history.files import file_name
 from kukuri_sidecar.wire.access import SharedKeyAccess
 from kukuri_sidecar.wire.envelope import FLAG_LOGGED
 from kukuri_sidecar.wire.hashes import message_id

@@ -23,7 +23,7 @@ async def serve_release(laptop):
     """Start it with `--enrol --quota 2G --files 5G --expire 365`."""
     laptop.program = program = released_program()
     laptop.options = {"defaults": program.module("terminal.keeper_options").DEFAULTS, "is_server": True}
-    node, module = (await laptop.start()).sidecar.node, program.module("node.servers.keeper")
+    node, module = (await laptop.start()).sidecar.node, program.module("assembly.servers.keeper")
     with laptop._running():
         assert not await module.Keeper(node, {}, 5 << 30).start([], module.Terms(True, 2 << 30, None, 365))
     address = f"{laptop.id}@{node.local.addresses()[0]}"

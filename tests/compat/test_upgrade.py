@@ -16,7 +16,7 @@ from e2e.kept_files import add, fetch, kept, listed, naming, share, share_privat
 from e2e.private_messages import has_private, person, whisper
 from kits.folder_kit import read_folder, write_folder
 from kits.sealing_kit import KEY
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from peers import released
 from peers.serve import serving
 from peers.sidecar import LOOPBACK, command, named, node, sidecar

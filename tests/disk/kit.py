@@ -11,9 +11,9 @@ from enum import IntEnum
 from pathlib import Path
 
 from e2e.hosts import until
-from kukuri_sidecar.node.groups.log_file import is_intact
 from kukuri_sidecar.node.storage.sqlite_file import connect_read_only
 from kukuri_sidecar.node.storage.sqlite_log import is_marked
+from kukuri_sidecar.rooms.groups.log_file import is_intact
 from peers.sidecar import node
 
 ROOM = {"mode": "signed", "history": {}, "state": {}, "remember": True}

@@ -6,12 +6,12 @@ import pytest
 
 from disk.kit import ALWAYS, check_files, comes_true, is_flushed, kill, room
 from e2e.groups import entries, put, say, texts
-from kukuri_sidecar.node.backup import pages
-from kukuri_sidecar.node.history.ledger import SCHEMA
 from kukuri_sidecar.node.storage.database import Database
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.history.limits import MAX_BYTES, HistoryLimits
-from node.history.stores import add, inline_writer, new_store
+from kukuri_sidecar.rooms.backup import pages
+from kukuri_sidecar.rooms.history.ledger import SCHEMA
+from rooms.history.stores import add, inline_writer, new_store
 
 pytestmark = pytest.mark.anyio
 

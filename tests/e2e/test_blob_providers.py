@@ -7,8 +7,8 @@ import pytest
 from e2e.hosts import are_neighbors, black_hole, meet, new_topic, nodes, refusal, refused, until
 from e2e.test_blobs import b64, capped
 from kits.blob_kit import bare_endpoint
-from kukuri_sidecar.node.blobs.constants import MAX_DOWNLOADS
-from kukuri_sidecar.node.blobs.streams import Channel
+from kukuri_sidecar.rooms.blobs.constants import MAX_DOWNLOADS
+from kukuri_sidecar.rooms.blobs.streams import Channel
 from kukuri_sidecar.rpc.dispatch import MAX_FETCHING
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.blob_request import encode_blob_ticket

@@ -11,9 +11,9 @@ import pytest
 from e2e.hosts import are_neighbors, close_stdin, meet, new_topic, nodes, refusal, refused, until
 from kits.blob_kit import bare_endpoint, content, false_provider, hash_of, random_file, response
 from kits.room_secrets import KEY_HEX, OTHER_KEY_HEX
-from kukuri_sidecar.node.blobs.constants import ALPN
-from kukuri_sidecar.node.blobs.store import PARTIAL_KEPT_S
-from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
+from kukuri_sidecar.rooms.blobs.constants import ALPN
+from kukuri_sidecar.rooms.blobs.store import PARTIAL_KEPT_S
+from kukuri_sidecar.rooms.blobs.streams import Channel, StreamBroken
 from kukuri_sidecar.rpc.methods.blobs import MAX_INLINE_BYTES
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.blob_request import FORBIDDEN, MAX_REQUEST_BYTES, Get, encode_get
@@ -121,7 +121,7 @@ async def test_each_failure_has_its_own_error(tmp_path):
 async def test_a_full_disk_is_named_and_the_download_goes_on(tmp_path):
     # A small file system needs root, so the write itself fails here as it would there.
     code = (
-        "import os, runpy; from kukuri_sidecar.node.blobs.partial import Partial; append = Partial.append\n"
+        "import os, runpy; from kukuri_sidecar.rooms.blobs.partial import Partial; append = Partial.append\n"
         "def limited(self, data, tree):\n"
         f"    if self.written >= 1_000_000 and os.path.exists({str(tmp_path / 'full')!r}):\n"
         "        open('/dev/full', 'wb', 0).write(data)\n"

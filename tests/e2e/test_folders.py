@@ -12,8 +12,8 @@ from e2e.hosts import are_neighbors, close_stdin, ended, nodes, refused
 from kits.blob_kit import bare_endpoint, content, response
 from kits.folder_kit import blobs_of, collection_provider, read_folder, small_files, write_folder
 from kits.room_secrets import KEY_HEX
-from kukuri_sidecar.node.blobs.constants import ALPN
-from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
+from kukuri_sidecar.rooms.blobs.constants import ALPN
+from kukuri_sidecar.rooms.blobs.streams import Channel, StreamBroken
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.bao import GROUP_BYTES, LAST_CHUNK
 from kukuri_sidecar.wire.blob_request import SIZE_ONLY, UNAVAILABLE, Get, encode_get

@@ -62,7 +62,7 @@ def output_of(*line):
 
 
 def test_unread_docstrings_are_gone(archive):
-    from kukuri_sidecar.node import node
+    from kukuri_sidecar.assembly import node
 
     docstrings = {node.__doc__, node.Node.__doc__, node.Node.open.__doc__}
     assert docstrings <= texts_in(compiled_from_source(node.__name__))
@@ -70,7 +70,11 @@ def test_unread_docstrings_are_gone(archive):
 
 
 def test_tracebacks_name_the_files_and_lines_of_the_sources(archive):
-    names = [one for one in archive.toc if one.startswith(("kukuri_sidecar.node", "aioquic"))]
+    names = [
+        one
+        for one in archive.toc
+        if one.startswith(("kukuri_sidecar.node", "kukuri_sidecar.rooms", "aioquic"))
+    ]
     assert len(names) > 100
     for name in names:
         frozen = archive.extract(name)

@@ -11,7 +11,7 @@ from e2e.groups import bring, create, entries, meet, pause, put, reads, remove_u
 from e2e.hosts import refused, until
 from e2e.signed_calls import node_ahead
 from e2e.test_restart import killed
-from kukuri_sidecar.node.groups.late import GATHER_S
+from kukuri_sidecar.rooms.groups.late import GATHER_S
 from peers.sidecar import node
 from sim.devices import b64
 

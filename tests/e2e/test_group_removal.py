@@ -14,11 +14,11 @@ from e2e import kept_files
 from e2e.groups import bring, create, entries, invite, lists, pause, put, reads, say, shows, synced, texts
 from e2e.hosts import refused
 from e2e.test_restart import killed
-from kukuri_sidecar.node.groups.log_file import RECEIPT, LogFile
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.rooms.groups.log_file import RECEIPT, LogFile
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.state import open_item, parse_write

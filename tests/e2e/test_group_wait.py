@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.long]
 STALLING = """
 import os, sys, time
 from kukuri_sidecar.cli import main
-from kukuri_sidecar.node.groups.log_file import LogFile
+from kukuri_sidecar.rooms.groups.log_file import LogFile
 
 go_on, append = sys.argv.pop(), LogFile.append
 

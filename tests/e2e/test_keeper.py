@@ -20,7 +20,7 @@ from e2e.hosts import until
 from e2e.kept_files import PICTURE, fetch, kept, share
 from e2e.test_private_topics import PLAINTEXT, history, holds, invite, join
 from kits.public_kit import author, posts, put_history
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.node.topics.invitation import decode_invitation, encode_invitation
 from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_FOREVER_BYTES, MAX_MESSAGES
 from kukuri_sidecar.wire.hashes import derive_topic_id

@@ -9,7 +9,7 @@ from e2e.groups import bring, create, enter, invite, lists, pause, reads, say, s
 from e2e.hosts import refused, until
 from e2e.private_messages import has_private, person, stores, whisper
 from kits.room_secrets import KEY_HEX
-from kukuri_sidecar.node.groups.handover import MESSAGE_SECRETS
+from kukuri_sidecar.rooms.groups.handover import MESSAGE_SECRETS
 from peers.sidecar import named, node
 from sim.devices import b64
 

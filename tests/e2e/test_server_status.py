@@ -11,8 +11,8 @@ import anyio
 import pytest
 
 from kits.needs import DEBIAN
+from kukuri_sidecar.assembly.servers.status import Status, parse_address
 from kukuri_sidecar.errors import InvalidConfig
-from kukuri_sidecar.node.servers.status import Status, parse_address
 from peers.launcher import from_source
 from peers.serve import serving
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT

@@ -7,7 +7,7 @@ import pytest
 
 from e2e.groups import bring, create, enter, invite, lists, reads, say, texts
 from e2e.hosts import refused, until
-from kukuri_sidecar.node.groups import shared_key
+from kukuri_sidecar.rooms.groups import shared_key
 from peers.sidecar import named, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.e2e]

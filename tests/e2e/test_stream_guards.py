@@ -14,9 +14,9 @@ from kits import quic_users
 from kits.room_secrets import KEY_HEX
 from kits.stream_kit import local
 from kukuri_sidecar.net.local_socket import LocalSocket
-from kukuri_sidecar.node.streams.hub import Hub
-from kukuri_sidecar.node.streams.limits import MAX_STREAMS
 from kukuri_sidecar.node.topics.invitation import decode_invitation
+from kukuri_sidecar.rooms.streams.hub import Hub
+from kukuri_sidecar.rooms.streams.limits import MAX_STREAMS
 from kukuri_sidecar.wire import streams as wire
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId

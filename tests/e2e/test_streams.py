@@ -14,7 +14,7 @@ from e2e.groups import bring, create, invite, lists, pause
 from e2e.hosts import black_hole, meet, new_topic, refused, until
 from kits.room_secrets import KEY_HEX
 from kits.stream_kit import both_ways, local
-from kukuri_sidecar.node.streams import limits
+from kukuri_sidecar.rooms.streams import limits
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio

@@ -26,7 +26,8 @@ IS_WINE = command()[0] == str(ROOT / "tests/windows/kukuri-sidecar")
 AS_MACOS = """import sys
 from kukuri_sidecar import cli
 from kukuri_sidecar.net import system_proxy
-from kukuri_sidecar.node import node, system_proxy_watch
+from kukuri_sidecar.assembly import node
+from kukuri_sidecar.node import system_proxy_watch
 node.HAS_SYSTEM_PROXY, system_proxy.SCUTIL, system_proxy_watch.INTERVAL_S = True, sys.argv.pop(), 0.2
 sys.exit(cli.main())
 """

@@ -170,7 +170,7 @@ async def test_nothing_is_loaded_or_written_where_history_is_off(tmp_path: Path)
         await keeper.publish(topic, b"live")
         await host.wait("topic.message", late=False)
     imports = "".join(host.log)
-    assert "node.history.history" in imports
+    assert "rooms.history.history" in imports
     assert [name for name in ("sqlite3", "wire.history", "history.store") if name in imports] == []
     assert files(tmp_path) == []
 

@@ -13,8 +13,8 @@ from aioquic.quic.packet import pull_quic_header, pull_quic_transport_parameters
 
 from fuzz.parsers import Target, _decoder
 from kukuri_sidecar.errors import BackupDamaged, BackupTooNew, InvalidParams, ParseError
-from kukuri_sidecar.node.backup.archive import unpacked
 from kukuri_sidecar.proto.quic.admission import CID_BYTES
+from kukuri_sidecar.rooms.backup.archive import unpacked
 from kukuri_sidecar.rpc.framing import Framer
 from kukuri_sidecar.rpc.messages import classify, failure, id_of, parse, parse_request
 from kukuri_sidecar.rpc.methods import METHODS

@@ -11,18 +11,18 @@ import msgspec
 
 from fuzz.script import Script, written
 from kukuri_sidecar.errors import BackupDamaged, BackupTooNew, BlobCorrupt, DecodeError
-from kukuri_sidecar.node.backup import archive
-from kukuri_sidecar.node.backup.amounts import Amount, Tally
-from kukuri_sidecar.node.blobs.folders.folder import Record
-from kukuri_sidecar.node.blobs.private_files import _pieces
-from kukuri_sidecar.node.blobs.records import Held
-from kukuri_sidecar.node.history import folding
-from kukuri_sidecar.node.history.content import Content, term_of
-from kukuri_sidecar.node.history.queries.index_keys import emoji_column
-from kukuri_sidecar.node.history.queries.packed_mark import PackedMark
-from kukuri_sidecar.node.history.queries.search import Search
-from kukuri_sidecar.node.history.timeline.position import Position
 from kukuri_sidecar.node.storage import sealing
+from kukuri_sidecar.rooms.backup import archive
+from kukuri_sidecar.rooms.backup.amounts import Amount, Tally
+from kukuri_sidecar.rooms.blobs.folders.folder import Record
+from kukuri_sidecar.rooms.blobs.private_files import _pieces
+from kukuri_sidecar.rooms.blobs.records import Held
+from kukuri_sidecar.rooms.history import folding
+from kukuri_sidecar.rooms.history.content import Content, term_of
+from kukuri_sidecar.rooms.history.queries.index_keys import emoji_column
+from kukuri_sidecar.rooms.history.queries.packed_mark import PackedMark
+from kukuri_sidecar.rooms.history.queries.search import Search
+from kukuri_sidecar.rooms.history.timeline.position import Position
 from kukuri_sidecar.wire import account, account_secret, private_files
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.addr import EndpointAddr

@@ -15,8 +15,6 @@ from fuzz.script import Script, written
 from kits.group_kit import admitted, contents, founded, invited, level, signed
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.groups.log_file import NOTE, RECEIPT, SWEPT
-from kukuri_sidecar.node.groups.log_saver import read_log
 from kukuri_sidecar.node.topics.invitation import PREFIX, decode_invitation
 from kukuri_sidecar.node.topics.inviting import accept
 from kukuri_sidecar.proto.group import private
@@ -24,6 +22,8 @@ from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.exchange import MAX_KNOCKS, Exchange
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.receipts import Receipts
+from kukuri_sidecar.rooms.groups.log_file import NOTE, RECEIPT, SWEPT
+from kukuri_sidecar.rooms.groups.log_saver import read_log
 from kukuri_sidecar.wire import group_log as wire
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32
 from kukuri_sidecar.wire.private_message import (

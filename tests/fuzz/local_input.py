@@ -11,10 +11,10 @@ import msgspec
 
 from kits.group_kit import NOW_MS, founded
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.node.persistence.memory import RememberedHint, _HintsFile, _PrivateTopicsFile
 from kukuri_sidecar.node.rendezvous.resting import quiet_time
 from kukuri_sidecar.node.storage.state_files import _UNREADABLE, _decode, without_bom
 from kukuri_sidecar.node.topics import invitation
+from kukuri_sidecar.rooms.persistence.memory import RememberedHint, _HintsFile, _PrivateTopicsFile
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.local_service import LOOPBACK, read_place
 from kukuri_sidecar.wire.account_secret import encode_secret

@@ -20,7 +20,7 @@ from fuzz.streams import STREAM_SEEDS
 from kits.blob_kit import response
 from kits.quic_packets import client_initial, crypto
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.node.backup.archive import Member, packed
+from kukuri_sidecar.rooms.backup.archive import Member, packed
 from kukuri_sidecar.rpc.methods import METHODS
 from kukuri_sidecar.wire import delivery, direct, reconcile, requests, room_files
 from kukuri_sidecar.wire.access import TopicAccess

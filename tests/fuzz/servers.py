@@ -12,12 +12,12 @@ from typing import Any, Self
 import anyio
 
 from fuzz.script import Script
+from kukuri_sidecar.assembly.servers.record_server.relay import PkarrRelay
+from kukuri_sidecar.assembly.servers.record_server.store import PacketStore
+from kukuri_sidecar.assembly.servers.record_server.zone import Zone
+from kukuri_sidecar.assembly.servers.relay_server import MAX_REQUEST_BYTES, RelayOptions, RelayServer
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.http_server import Handler, HttpServer
-from kukuri_sidecar.node.servers.record_server.relay import PkarrRelay
-from kukuri_sidecar.node.servers.record_server.store import PacketStore
-from kukuri_sidecar.node.servers.record_server.zone import Zone
-from kukuri_sidecar.node.servers.relay_server import MAX_REQUEST_BYTES, RelayOptions, RelayServer
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.dns_message import MAX_MESSAGE_BYTES, decode_message
 from kukuri_sidecar.wire.pkarr import MAX_PAYLOAD_BYTES, SignedPacket

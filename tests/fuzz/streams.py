@@ -9,8 +9,8 @@ from typing import Any
 from fuzz.script import Script, written
 from fuzz.servers import LOOP
 from kukuri_sidecar.net.quic import LossKind
-from kukuri_sidecar.node.streams.ends import Forward, Listener
-from kukuri_sidecar.node.streams.exchange import Exchange
+from kukuri_sidecar.rooms.streams.ends import Forward, Listener
+from kukuri_sidecar.rooms.streams.exchange import Exchange
 from kukuri_sidecar.wire import streams as wire
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys

@@ -11,15 +11,15 @@ from unittest.mock import Mock
 import pytest
 
 from compat.stored.first_profile import BOOTSTRAP_ADDRESS
+from kukuri_sidecar.assembly.servers.record_server.store import PacketStore
 from kukuri_sidecar.errors import IdentityCorrupt, StorageError
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.dht.memory import DhtMemory
-from kukuri_sidecar.node.history import old_files
-from kukuri_sidecar.node.persistence.memory import Memory
-from kukuri_sidecar.node.servers.record_server.store import PacketStore
 from kukuri_sidecar.node.storage.identity import from_profile
 from kukuri_sidecar.node.storage.profile import MAX_BACKUPS, Profile
 from kukuri_sidecar.proto.history.store import Row
+from kukuri_sidecar.rooms.history import old_files
+from kukuri_sidecar.rooms.persistence.memory import Memory
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.pkarr import sign_packet
 

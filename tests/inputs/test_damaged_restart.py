@@ -15,8 +15,8 @@ import pytest
 from compat.stored.first_profile import SAID, TOPIC, add_history
 from e2e.hosts import black_hole, refused, until
 from e2e.test_topic_history import kept
+from kukuri_sidecar.assembly.servers.record_server.store import PacketStore
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.node.servers.record_server.store import PacketStore
 from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.keys import SecretKey

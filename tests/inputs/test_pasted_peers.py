@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from e2e.hosts import black_hole, new_topic, nodes, refused
 from kits.terminal_kit import NOBODY, run
+from kukuri_sidecar.assembly.servers.dht_server import check_options
 from kukuri_sidecar.common_types import MAX_PEER_TEXT_CHARS
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.config.layers import resolve
-from kukuri_sidecar.node.servers.dht_server import check_options
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.base_n import encode_base32
 from kukuri_sidecar.wire.ids import EndpointId

@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 import anyio
 
+from kukuri_sidecar.assembly.servers.dht_server import LOCAL
 from kukuri_sidecar.net.udp import Datagram, UdpCounters, UdpSocket
 from kukuri_sidecar.node.dht.dht import Dht
-from kukuri_sidecar.node.servers.dht_server import LOCAL
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.dht.events import AnnouncePeer as Announce
 from kukuri_sidecar.proto.dht.events import LookupFinished, LookupId

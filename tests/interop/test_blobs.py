@@ -9,8 +9,8 @@ import pytest
 from e2e.hosts import refused, until
 from kits.blob_kit import hash_of, random_file, tree
 from kits.folder_kit import blobs_of, read_folder, small_files, write_folder
-from kukuri_sidecar.node.blobs.partial import partial_path
-from kukuri_sidecar.node.blobs.records import EVERYBODY
+from kukuri_sidecar.rooms.blobs.partial import partial_path
+from kukuri_sidecar.rooms.blobs.records import EVERYBODY
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.bao import GROUP_BYTES
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32

@@ -7,7 +7,7 @@ import pytest
 
 from e2e.hosts import ticket_of
 from kits.stream_kit import both_ways, local
-from kukuri_sidecar.node.streams.limits import MAX_CONNECTIONS_PER_PEER
+from kukuri_sidecar.rooms.streams.limits import MAX_CONNECTIONS_PER_PEER
 from lab.net import lab, needs_lab
 from peers.dumbpipe import PROTOCOL, connecting, door_of, dumbpipe, listening, ticket_from
 from peers.sidecar import DEADLINE_S, node

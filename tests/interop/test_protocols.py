@@ -4,9 +4,9 @@ import anyio
 import pytest
 
 from interop import echo
+from kukuri_sidecar.assembly.node import Node
+from kukuri_sidecar.assembly.startup import NodeOptions
 from kukuri_sidecar.events import NeighborUpEvent, PeerStateEvent, TopicMessageEvent
-from kukuri_sidecar.node.node import Node
-from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.wire.ids import TopicId

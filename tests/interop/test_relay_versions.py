@@ -7,11 +7,11 @@ import sys
 import anyio
 import pytest
 
+from assembly.servers.test_relay_server import client, is_confirmed
 from kukuri_sidecar.errors import RelayUnavailable
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.relay_url import canonical_relay_url
 from lab.net import needs_lab
-from node.servers.test_relay_server import client, is_confirmed
 from peers.capture import captured
 from peers.iroh_relay import iroh_relay
 from peers.peer import rust_peer

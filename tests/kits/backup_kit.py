@@ -6,8 +6,8 @@ from random import Random
 
 from e2e import groups
 from e2e.kept_files import share
-from kukuri_sidecar.node.backup.writing import Written, back_up
 from kukuri_sidecar.node.storage.sqlite_file import connect_to
+from kukuri_sidecar.rooms.backup.writing import Written, back_up
 from peers.sidecar import Sidecar, named
 
 NOTES, MESSAGES, PICTURES = 300, 6, 4  # The pictures are among the messages. A folder adds two files.

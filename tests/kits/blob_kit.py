@@ -11,9 +11,9 @@ import anyio
 from blake3 import blake3
 
 from kukuri_sidecar.net.quic import QuicConfig, QuicEndpoint, QuicLimits
-from kukuri_sidecar.node.blobs.constants import ALPN
-from kukuri_sidecar.node.blobs.files import Source
-from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
+from kukuri_sidecar.rooms.blobs.constants import ALPN
+from kukuri_sidecar.rooms.blobs.files import Source
+from kukuri_sidecar.rooms.blobs.streams import Channel, StreamBroken
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.bao import GROUP_BYTES, LAST_CHUNK, group_values, tree_of, walk
 from kukuri_sidecar.wire.blob_request import decode_get

@@ -2,7 +2,7 @@
 
 from asyncio import sleep
 
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
 

@@ -8,7 +8,7 @@ import anyio
 from blake3 import blake3
 
 from kits.blob_kit import bare_endpoint, response
-from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
+from kukuri_sidecar.rooms.blobs.streams import Channel, StreamBroken
 from kukuri_sidecar.wire.blob_request import UNAVAILABLE, decode_get
 from kukuri_sidecar.wire.collection import encode_names
 

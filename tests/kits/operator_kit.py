@@ -11,10 +11,10 @@ import pytest
 
 from e2e.groups import create
 from e2e.hosts import until
+from kukuri_sidecar.assembly.servers.enrolled_marks import MARKS_FOLDER, Marks
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.kept_rooms import measure
 from kukuri_sidecar.errors import StorageError
-from kukuri_sidecar.node.servers.enrolled_marks import MARKS_FOLDER, Marks
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
-from kukuri_sidecar.node.servers.kept_rooms import measure
 from kukuri_sidecar.terminal import rooms as command
 from kukuri_sidecar.wire.enrolment import Request, Step, encode_request
 from kukuri_sidecar.wire.ids import EndpointId

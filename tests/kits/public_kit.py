@@ -2,18 +2,18 @@
 
 from pathlib import Path
 
-from kukuri_sidecar.node.history.files import file_name
-from kukuri_sidecar.node.history.ledger import SCHEMA
-from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.storage.database import Database
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.rooms.history.files import file_name
+from kukuri_sidecar.rooms.history.ledger import SCHEMA
+from kukuri_sidecar.rooms.history.store import HistoryStore
 from kukuri_sidecar.wire.envelope import FLAG_LOGGED, parse_envelope, seal
 from kukuri_sidecar.wire.history import position_of
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.reconcile import Kind
-from node.history.stores import inline_writer, settle
+from rooms.history.stores import inline_writer, settle
 
 TOPIC = "70" * 32
 FIRST_MS = 1_700_000_000_000

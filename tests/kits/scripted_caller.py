@@ -5,11 +5,11 @@ from base64 import b64encode
 from collections import defaultdict
 from contextlib import closing
 
-from kukuri_sidecar.node.blobs.constants import ALPN as BLOBS_ALPN
-from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
 from kukuri_sidecar.node.peers.protocols import StreamHandler
-from kukuri_sidecar.node.room_files.constants import ALPN as FILES_ALPN
-from kukuri_sidecar.node.room_files.constants import FILES_STREAM
+from kukuri_sidecar.rooms.blobs.constants import ALPN as BLOBS_ALPN
+from kukuri_sidecar.rooms.blobs.streams import Channel, StreamBroken
+from kukuri_sidecar.rooms.room_files.constants import ALPN as FILES_ALPN
+from kukuri_sidecar.rooms.room_files.constants import FILES_STREAM
 from kukuri_sidecar.wire import gossip_messages, group_log, room_files, streams
 from kukuri_sidecar.wire.blob_request import Get, encode_get
 from kukuri_sidecar.wire.ids import EndpointId, TopicId

@@ -14,9 +14,9 @@ from pathlib import Path
 from anyio import to_thread
 
 from kits.backup_kit import quiet
-from kukuri_sidecar.node.backup import writing
-from kukuri_sidecar.node.backup.contents import _spare_copies
-from kukuri_sidecar.node.backup.restoring import restore
+from kukuri_sidecar.rooms.backup import writing
+from kukuri_sidecar.rooms.backup.contents import _spare_copies
+from kukuri_sidecar.rooms.backup.restoring import restore
 from peers.sidecar import Sidecar
 
 _STORED = ("blobs/*.data", "blobs/*.tree", "sealed-files/*/*")

@@ -15,8 +15,8 @@ from pathlib import Path
 from nacl import bindings as sodium
 from nacl.exceptions import CryptoError
 
-from kukuri_sidecar.node.groups.log_file import NOTE, RECEIPT, LogFile
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.rooms.groups.log_file import NOTE, RECEIPT, LogFile
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.group_log import Epoch, Share, decode_record
 from kukuri_sidecar.wire.hashes import message_id

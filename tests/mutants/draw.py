@@ -125,7 +125,7 @@ def try_together(scratch: Path, reach: Reach, faults: Sequence[Fault]) -> list[F
 
 def main() -> None:
     parser = argparse.ArgumentParser("mutants", description=__doc__)
-    parser.add_argument("paths", nargs="+", help="folders or files, such as node/groups")
+    parser.add_argument("paths", nargs="+", help="folders or files, such as rooms/groups")
     parser.add_argument("--count", type=int, default=50)
     parser.add_argument("--seed", type=int, default=random.randrange(2**32))
     parser.add_argument("--workers", type=int, default=3, help="copies that run at once")

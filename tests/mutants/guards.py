@@ -90,7 +90,12 @@ def drop(copy: Copy, found: Found, count: int, rng: random.Random) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser("guards", description=__doc__)
     add = parser.add_argument
-    add("paths", nargs="*", default=["node", "proto"], help="folders or files, such as node/groups")
+    add(
+        "paths",
+        nargs="*",
+        default=["assembly", "rooms", "node", "proto"],
+        help="folders or files, such as rooms/groups",
+    )
     add(
         "--diff",
         metavar="COMMIT",

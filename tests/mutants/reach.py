@@ -164,14 +164,14 @@ def source_files(paths: Sequence[str]) -> list[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser("reach", description=__doc__)
-    parser.add_argument("place", help="a source file such as node/groups/hiding.py, perhaps with :LINE")
+    parser.add_argument("place", help="a source file such as rooms/groups/hiding.py, perhaps with :LINE")
     parser.add_argument("--most", type=int, default=20, help="lines to print")
     parser.add_argument("--anew", action="store_true", help="run all tests again")
     options = parser.parse_args()
     path, _, line = options.place.partition(":")
     files = source_files([path])
     if len(files) != 1 or not (line or "1").isdecimal():
-        parser.error("name one file, or a line as in node/groups/hiding.py:40")
+        parser.error("name one file, or a line as in rooms/groups/hiding.py:40")
     tests = measured(options.anew).tests_of(files[0], int(line) if line else None)
     in_files = Counter(name.partition("::")[0] for name in tests)
     rows = list(tests) if line else [f"{file} ({count})" for file, count in in_files.items()]

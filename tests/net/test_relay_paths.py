@@ -13,10 +13,10 @@ import pytest
 from anyio.abc import SocketStream
 
 from kits.http_kit import forward, head, pump, scripted
+from kukuri_sidecar.assembly.servers.relay_server import RelayOptions, RelayServer
 from kukuri_sidecar.net import http, relay_link, relay_paths, websocket
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest
 from kukuri_sidecar.net.relay_paths import MAX_LINKS, OPENING_BURST, Datagram, RelayPaths, is_relayed
-from kukuri_sidecar.node.servers.relay_server import RelayOptions, RelayServer
 from kukuri_sidecar.proto.relay.client import RelayClient
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey

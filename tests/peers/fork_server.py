@@ -13,6 +13,7 @@ import socket
 import sys
 from contextlib import suppress
 from importlib import import_module
+from importlib.util import find_spec
 
 CLONE_NEWNET = 0x40000000
 MAX_REQUEST_BYTES = 1 << 18
@@ -20,7 +21,7 @@ LATE_FOLDERS = {"blobs", "group", "groups", "history", "replication", "room_file
 LATE_FOLDERS |= {"account", "direct", "requests", "streams", "topics"}
 # What nearly every sidecar imports after its start; older releases lack some.
 ON_FIRST_USE = ("cli", "event_loop", "net.file_limit", "rpc.nulls", "terminal.arguments")
-DECODED = ("kukuri_sidecar.node.", "kukuri_sidecar.rpc.")
+DECODED = tuple(f"kukuri_sidecar.{one}." for one in ("assembly", "rooms", "node", "rpc"))
 
 
 def preload() -> None:
@@ -28,7 +29,8 @@ def preload() -> None:
     import_module("kukuri_sidecar.rpc.server")
     import_module("kukuri_sidecar.rpc.node_task").load()
     import_module("anyio._backends._asyncio")
-    for layer in map(import_module, ("kukuri_sidecar.node", "kukuri_sidecar.proto")):
+    layers = (f"kukuri_sidecar.{one}" for one in ("assembly", "rooms", "node", "proto"))
+    for layer in map(import_module, filter(find_spec, layers)):
         for module in pkgutil.walk_packages(layer.__path__, f"{layer.__name__}."):
             if module.name.split(".")[2] in LATE_FOLDERS:
                 import_module(module.name)

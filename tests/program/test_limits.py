@@ -16,9 +16,9 @@ STATELESS = ("wire.", "common_types.", "rpc.framing.", "rpc.messages.", "node.co
 OTHER_PROGRAMS = (
     "net.dns_server.",
     "net.http_server.",
-    "node.servers.record_server.",
-    "node.servers.dht_server.",
-    "node.servers.relay_server.",
+    "assembly.servers.record_server.",
+    "assembly.servers.dht_server.",
+    "assembly.servers.relay_server.",
     "proto.relay.server.",
     "terminal.",
 )
@@ -28,55 +28,55 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
-    node.account.fetching.MAX_UNREADABLE node.discovery.public_records.MAX_LISTED
+    rooms.account.fetching.MAX_UNREADABLE node.discovery.public_records.MAX_LISTED
     node.discovery.publisher.MAX_REPEATS
-    node.backup.archive.MAX_TOPICS node.backup.unfetched.MAX_COUNTED node.replication.unsent.MAX_COMPARED
-    node.shared_state.replica.MAX_WRITERS node.groups.shared_key.MAX_LEFT
+    rooms.backup.archive.MAX_TOPICS rooms.backup.unfetched.MAX_COUNTED rooms.replication.unsent.MAX_COMPARED
+    rooms.shared_state.replica.MAX_WRITERS rooms.groups.shared_key.MAX_LEFT
     proto.quic.full_packets.MAX_AWAITED proto.quic.bounded.MAX_FLIGHTS proto.quic.bounded.MAX_EXTRA_BYTES
-    node.streams.limits.MAX_STREAMS_PER_CONNECTION node.streams.limits.MAX_PUBLIC_STREAMS_PER_PEER
-    node.streams.limits.MAX_CONNECTIONS_PER_PEER rpc.methods.streams.MAX_ALPN_BYTES
+    rooms.streams.limits.MAX_STREAMS_PER_CONNECTION rooms.streams.limits.MAX_PUBLIC_STREAMS_PER_PEER
+    rooms.streams.limits.MAX_CONNECTIONS_PER_PEER rpc.methods.streams.MAX_ALPN_BYTES
     rpc.methods.streams.MAX_LISTED_PEERS
-    node.history.lookout.MAX_ASKED node.history.content.MAX_DEPTH node.history.content.MAX_DIGITS
+    rooms.history.lookout.MAX_ASKED rooms.history.content.MAX_DEPTH rooms.history.content.MAX_DIGITS
     node.topics.private_sessions.MAX_TRIED rpc.methods.filters.MAX_INDEXED_FIELDS
     rpc.methods.history.MAX_READ_AUTHORS rpc.methods.filters.MAX_SENDERS
-    node.history.folding.MAX_EMOJIS node.history.queries.folds.MAX_SCANNED
-    node.history.queries.folds.MAX_MERGED
-    node.history.queries.folds.MAX_KNOWN_EMOJIS
-    node.history.queries.read_marks.MAX_CACHED_BYTES node.history.queries.read_marks.MAX_QUESTIONS
-    node.history.queries.read_marks.MAX_PLACES node.history.queries.known_counts.MAX_KNOWN_COUNTS
-    node.blobs.records.MAX_PATHS node.blobs.providers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
+    rooms.history.folding.MAX_EMOJIS rooms.history.queries.folds.MAX_SCANNED
+    rooms.history.queries.folds.MAX_MERGED
+    rooms.history.queries.folds.MAX_KNOWN_EMOJIS
+    rooms.history.queries.read_marks.MAX_CACHED_BYTES rooms.history.queries.read_marks.MAX_QUESTIONS
+    rooms.history.queries.read_marks.MAX_PLACES rooms.history.queries.known_counts.MAX_KNOWN_COUNTS
+    rooms.blobs.records.MAX_PATHS rooms.blobs.providers.MAX_PROVIDERS rooms.blobs.uploads.MAX_UPLOADS_PER_PEER
     rpc.methods.blobs.MAX_INLINE_BYTES proto.presence.records.MAX_STATE_BYTES
-    rpc.methods.blobs.max_bytes node.blobs.wanted.max_bytes
+    rpc.methods.blobs.max_bytes rooms.blobs.wanted.max_bytes
     node.topics.recorder.MAX_KEPT_ENVELOPE_BYTES proto.direct.limits.MAX_QUEUED_PER_PEER
     node.topics.publisher.MAX_SENT_AT_ONCE proto.delivery.answers.MAX_OPEN_REQUESTS
     proto.delivery.clocks.MAX_ROUTES proto.delivery.cursor.MAX_STEPS proto.delivery.log.MAX_MARKS
     proto.delivery.number_set.MAX_RANGES proto.delivery.state.MAX_VIEWS proto.delivery.repair.MAX_SCANNED
     proto.delivery.state.max_message_bytes proto.delivery.topic.MAX_AUTHORS proto.delivery.clocks.MAX_DOUBTS
-    proto.history.pull.MAX_OPEN_SURVEYS node.history.timeline.cursors.MAX_WAITING_BYTES
+    proto.history.pull.MAX_OPEN_SURVEYS rooms.history.timeline.cursors.MAX_WAITING_BYTES
     node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
-    proto.group.keyring.MAX_EARLIER node.room_files.tracker.MAX_UNSAVED
+    proto.group.keyring.MAX_EARLIER rooms.room_files.tracker.MAX_UNSAVED
     proto.group.exchange.MAX_OFFERED_BYTES proto.group.exchange.MAX_KNOCKS proto.group.gaps.MAX_REFUSED
     proto.group.holding.MAX_APPLICATIONS proto.group.holding.MAX_VERSIONS
     proto.group.holding.MAX_SHARED_PLACES
     node.peers.absences.MAX_NAMED node.topics.reunion.MAX_NOTED node.peers.dial_backoff.MAX_TRIED
     net.hosts.MAX_AWAITED_LOOKUPS net.hosts.MAX_KEPT_NAMES node.discovery.pkarr_pace.MAX_PACED_RELAYS
-    node.storage.profile.MAX_BACKUPS node.room_files.answers.MAX_QUESTION_BYTES
-    node.requests.limits.MAX_SERVED_PER_PEER node.requests.limits.MAX_SERVED_BYTES_PER_PEER
-    node.requests.limits.MAX_UNSENT_PER_PEER rpc.methods.requests.MAX_NAMES
+    node.storage.profile.MAX_BACKUPS rooms.room_files.answers.MAX_QUESTION_BYTES
+    rooms.requests.limits.MAX_SERVED_PER_PEER rooms.requests.limits.MAX_SERVED_BYTES_PER_PEER
+    rooms.requests.limits.MAX_UNSENT_PER_PEER rpc.methods.requests.MAX_NAMES
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
     net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.datagram_transports.MAX_DRAIN_BATCHES
     net.quic.MAX_UNREAD net.udp.MAX_DATAGRAM_BYTES net.udp.MAX_RUN_BYTES net.udp.MAX_SEGMENTS
-    net.movable_timer.MAX_FUTILE_RINGS node.servers.allowances.MAX_NETWORKS
+    net.movable_timer.MAX_FUTILE_RINGS assembly.servers.allowances.MAX_NETWORKS
     net.upnp.MAX_DEVICES net.upnp.MAX_PORTS proto.quic.address_discovery.MAX_DATAGRAMS
-    net.websocket.MAX_SMALL_FRAMES node.diagnostics.checks.MAX_TOPICS_SHOWN
-    node.diagnostics.probes.MAX_HOSTS proto.local.cache.MAX_PER_SENDER
+    net.websocket.MAX_SMALL_FRAMES assembly.diagnostics.checks.MAX_TOPICS_SHOWN
+    assembly.diagnostics.probes.MAX_HOSTS proto.local.cache.MAX_PER_SENDER
     proto.local.responder.MAX_EXTRA_DELAYS net.relay_link.MAX_WAITING node.peers.admission.MAX_KEPT
     node.peers.address_book.MAX_RELAYS_PER_ORIGIN node.peers.address_book.MAX_ADDRESSES_PER_ORIGIN
     node.peers.address_book.MAX_ORIGINS node.peers.dial.MAX_PLACES node.discovery.provider.MAX_ADDRESSES
     node.discovery.provider.MAX_RELAYS node.dht.findings.MAX_FINDS_WAITING
     node.peers.hole_puncher.MAX_OBSERVERS proto.quic.connection.MAX_NOTE_BYTES proto.quic.punching.MAX_ASKS
     proto.quic.punching.MAX_NUMBER proto.quic.punching.MAX_UNANSWERED
-    node.insight.health.MAX_FAILURES
+    assembly.insight.health.MAX_FAILURES
     node.reachability.own_addresses.MAX_OWN_ADDRESSES node.storage.profile.MAX_FILE_BYTES
     node.providers.registry.MAX_ITEMS node.discovery.plugins.MAX_UNHEARD
     node.rendezvous.candidate_dialer.MAX_PER_HOST node.rendezvous.candidate_dialer.MAX_REMEMBERED
@@ -108,20 +108,21 @@ OF_ONE = """
 
 KEPT_FULL = """
     node.peers.narrow_paths.MAX_ADDRESSES net.source_addresses.MAX_PEERS
-    node.shared_state.layouts.MAX_LAYOUT_BYTES
+    rooms.shared_state.layouts.MAX_LAYOUT_BYTES
     node.storage.writer.MAX_READ_FILES proto.quic.endpoint.MAX_UNREACHED
     node.storage.writer.MAX_OPEN_FILES node.peers.address_book.MAX_PEERS node.peers.records.MAX_RECORDS
     node.peers.address_book.MAX_STRANGERS node.topics.remembered.MAX_MEMBERS_PER_TOPIC
-    node.persistence.memory.MAX_PEERS node.persistence.memory.MAX_RECORDS node.persistence.memory.MAX_TOPICS
-    node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
+    rooms.persistence.memory.MAX_PEERS rooms.persistence.memory.MAX_RECORDS
+    rooms.persistence.memory.MAX_TOPICS
+    assembly.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
     proto.tally.MAX_SERVERS proto.history.limits.max_bytes proto.history.limits.max_messages
-    rpc.methods.state.max_bytes rpc.methods.kept_files.max_bytes node.room_files.constants.MAX_KEEPERS
-    node.room_files.index.MAX_CURSORS node.room_files.index.MAX_ANCHORS node.room_files.index.MAX_FILES
+    rpc.methods.state.max_bytes rpc.methods.kept_files.max_bytes rooms.room_files.constants.MAX_KEEPERS
+    rooms.room_files.index.MAX_CURSORS rooms.room_files.index.MAX_ANCHORS rooms.room_files.index.MAX_FILES
     rpc.methods.history.max_bytes rpc.methods.history.max_messages proto.direct.limits.MAX_IDS
-    node.requests.limits.MAX_KNOWN_MEMBERS node.room_files.index.MAX_TOPIC_NAMES
-    node.blobs.store.MAX_PARTIALS node.topics.gate.MAX_ROLES node.history.store.MAX_CACHED_SOURCES
+    rooms.requests.limits.MAX_KNOWN_MEMBERS rooms.room_files.index.MAX_TOPIC_NAMES
+    rooms.blobs.store.MAX_PARTIALS node.topics.gate.MAX_ROLES rooms.history.store.MAX_CACHED_SOURCES
     proto.group.strangers.MAX_UNCOUNTED_BYTES proto.group.strangers.MAX_CLAIMS
-    node.room_files.mentions.MAX_UNHELD node.room_files.spares.MAX_SPARES node.peers.exposure.MAX_GUESTS
+    rooms.room_files.mentions.MAX_UNHELD rooms.room_files.spares.MAX_SPARES node.peers.exposure.MAX_GUESTS
 """
 """Limits of caches and saved data, which are normally full."""
 

@@ -24,7 +24,7 @@ load = node_task.load
 def load_without_autosave():
     load()
     from kukuri_sidecar.node import disk
-    from kukuri_sidecar.node.persistence import memory
+    from kukuri_sidecar.rooms.persistence import memory
     disk.CHECKPOINT_S = memory.SAVE_INTERVAL_S = 3600
 node_task.load = load_without_autosave
 cli.main()

@@ -23,6 +23,8 @@ HEAVY = {
     "argparse",
 }
 OWN_HEAVY = (
+    "kukuri_sidecar.assembly",
+    "kukuri_sidecar.rooms",
     "kukuri_sidecar.node",
     "kukuri_sidecar.proto",
     "kukuri_sidecar.wire",
@@ -89,7 +91,7 @@ def test_the_self_test_imports_everything() -> None:
 
 
 def test_a_node_without_an_account_imports_none_of_its_rules() -> None:
-    code = f"{SERVE}; methods.load(); import sys, kukuri_sidecar.node.node; print(*sys.modules)"
+    code = f"{SERVE}; methods.load(); import sys, kukuri_sidecar.assembly.node; print(*sys.modules)"
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, env=ENV)
     ours = {name.removeprefix("kukuri_sidecar.") for name in run.stdout.split() if "account" in name}
-    assert ours == {"events.account", "rpc.methods.account", "node.account", "node.account.service"}
+    assert ours == {"events.account", "rpc.methods.account", "rooms.account", "rooms.account.service"}

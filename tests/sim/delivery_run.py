@@ -13,12 +13,12 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.errors import LimitReached, NoNeighbors, RateLimited, UnknownMessage
 from kukuri_sidecar.events import Event, TopicEntryEvent, TopicGapEvent
-from kukuri_sidecar.node.history.timeline.position import Position
-from kukuri_sidecar.node.replication.stream import HISTORY_STREAM
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.exchange import REFRESH_S
 from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.rooms.history.timeline.position import Position
+from kukuri_sidecar.rooms.replication.stream import HISTORY_STREAM
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import MessageId, TopicId

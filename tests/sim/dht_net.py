@@ -11,8 +11,8 @@ from typing import NamedTuple
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
+from kukuri_sidecar.assembly.servers.dht_server import LOCAL
 from kukuri_sidecar.node.dht.dht import Dht, RawDatagram
-from kukuri_sidecar.node.servers.dht_server import LOCAL
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.wire.addr import SocketAddr

@@ -13,15 +13,15 @@ import anyio
 from msgspec.structs import replace
 
 from kukuri_sidecar.node.disk import Disk
-from kukuri_sidecar.node.history.history import History
-from kukuri_sidecar.node.replication.stream import HISTORY_STREAM, HistorySender
-from kukuri_sidecar.node.shared_state.files import STATE_STREAM
-from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.proto.history.store import END, Row
+from kukuri_sidecar.rooms.history.history import History
+from kukuri_sidecar.rooms.replication.stream import HISTORY_STREAM, HistorySender
+from kukuri_sidecar.rooms.shared_state.files import STATE_STREAM
+from kukuri_sidecar.rooms.shared_state.service import SharedStates
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.history import decode_history
 from kukuri_sidecar.wire.ids import EndpointId, TopicId

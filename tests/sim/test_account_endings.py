@@ -23,8 +23,8 @@ from kits.account_kit import (
     until,
 )
 from kukuri_sidecar.errors import NotPermitted, Removed, UnknownTopic
-from kukuri_sidecar.node.backup.restoring import restore
-from kukuri_sidecar.node.backup.writing import back_up
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.backup.writing import back_up
 from sim.town.stories import WAYS
 from sim.town.town import in_town
 

@@ -11,8 +11,8 @@ from blake3 import blake3
 from kits.account_kit import group, link, shows, start
 from kits.move_kit import add, b64, befriend, diary, fetch, read, say
 from kukuri_sidecar.errors import SidecarError, TransferStalled
-from kukuri_sidecar.node.account.fetching_files import FileFetch
-from kukuri_sidecar.node.room_files.questions import asking
+from kukuri_sidecar.rooms.account.fetching_files import FileFetch
+from kukuri_sidecar.rooms.room_files.questions import asking
 from kukuri_sidecar.wire.room_files import Status
 from sim.town.town import in_town
 
@@ -52,7 +52,7 @@ async def test_a_file_that_no_list_speaks_of_is_not_skipped(town, monkeypatch, c
         raise TransferStalled("the line is down")
 
     if case == "lost":
-        monkeypatch.setattr("kukuri_sidecar.node.room_files.questions.Answer.read", stall)
+        monkeypatch.setattr("kukuri_sidecar.rooms.room_files.questions.Answer.read", stall)
     else:
         monkeypatch.setattr("kukuri_sidecar.wire.file_list.MAX_LISTED_FILES", 1)
     old, new, topic, _, opened = await pictures(town)

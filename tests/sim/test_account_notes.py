@@ -4,7 +4,7 @@ from asyncio import sleep
 from base64 import b64encode
 
 from e2e.groups import create
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.terminal.rooms import _delete_enrolled
 from kukuri_sidecar.wire.ids import TopicId
 from sim.town.host import NO_SERVERS, Host

@@ -7,8 +7,8 @@ import anyio
 import pytest
 
 from kits.cases import slow
+from kukuri_sidecar.assembly.diagnostics.topic_meeting import meeting_findings
 from kukuri_sidecar.errors import DialTimeout
-from kukuri_sidecar.node.diagnostics.topic_meeting import meeting_findings
 from sim.town import bad_lines
 from sim.town.bad_lines import Friends
 from sim.town.internet import UNLIMITED, Line

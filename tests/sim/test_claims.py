@@ -17,9 +17,9 @@ from kits.operator_kit import (
     send,
     stored,
 )
+from kukuri_sidecar.assembly.servers.enrolled import Enrolled
+from kukuri_sidecar.assembly.servers.status import Status
 from kukuri_sidecar.net.http_server import HttpRequest
-from kukuri_sidecar.node.servers.enrolled import Enrolled
-from kukuri_sidecar.node.servers.status import Status
 from kukuri_sidecar.wire.enrolment import Request, Step, decode_request, hash_key, make_claim
 from sim.town.keeper import serve
 from sim.town.town import in_town

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import anyio
 import pytest
 
+from kukuri_sidecar.assembly.node import Node
+from kukuri_sidecar.assembly.startup import NodeOptions
 from kukuri_sidecar.events import NeighborUpEvent
-from kukuri_sidecar.node.node import Node
-from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.rpc.methods import contract
 from peers.sidecar import LOOPBACK
 from sim.test_time_jumps import Machines

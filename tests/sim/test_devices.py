@@ -3,9 +3,9 @@
 from asyncio import sleep
 
 from kits.group_kit import NOW_MS, admitted, contents, founded, invited, level, talk
-from kukuri_sidecar.node.groups import warnings
 from kukuri_sidecar.node.topics.envelopes import Series
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.rooms.groups import warnings
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_message import EARLIER_PERSON, Heir, encode_handover

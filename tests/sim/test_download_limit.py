@@ -6,7 +6,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.events import BlobProgressEvent
-from kukuri_sidecar.node.streams.windows import WINDOW_BYTES
+from kukuri_sidecar.rooms.streams.windows import WINDOW_BYTES
 from sim.town.streams import Stream, seconds_until
 from sim.town.town import in_town
 

@@ -8,10 +8,10 @@ import pytest
 
 from kits.account_kit import family, get, group, link, members, restart, sees, shows, start
 from kukuri_sidecar.errors import SidecarError
-from kukuri_sidecar.node.persistence.saved_topics import SavedTopics
 from kukuri_sidecar.node.rendezvous.resting import AWAKE_S
-from kukuri_sidecar.node.room_files.answers import Answers
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.rooms.persistence.saved_topics import SavedTopics
+from kukuri_sidecar.rooms.room_files.answers import Answers
 from sim.town import quiet
 from sim.town.host import machine
 from sim.town.keeper import serve

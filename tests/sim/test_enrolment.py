@@ -8,10 +8,10 @@ from e2e.groups import bring, create, invite, put, reads, say
 from e2e.hosts import holds, until
 from e2e.kept_files import fetch, kept, share
 from kits.enrolment_kit import app, findings, gets, keepers_of, open_keeper, saved
+from kukuri_sidecar.assembly.servers import allowances
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.kept_rooms import measure
 from kukuri_sidecar.errors import InvalidConfig, NotPermitted
-from kukuri_sidecar.node.servers import allowances
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
-from kukuri_sidecar.node.servers.kept_rooms import measure
 from kukuri_sidecar.terminal.rooms import _delete_enrolled
 from kukuri_sidecar.wire.enrolment import Request, Step, encode_request, rank
 from kukuri_sidecar.wire.ids import EndpointId, TopicId

@@ -11,9 +11,9 @@ import pytest
 
 from e2e.groups import create, invite, put, say
 from e2e.kept_files import kept, share
-from kukuri_sidecar.node.servers import expiry
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
-from kukuri_sidecar.node.servers.kept_rooms import measure
+from kukuri_sidecar.assembly.servers import expiry
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.kept_rooms import measure
 from kukuri_sidecar.terminal import rooms
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.keeper_options import read_days

@@ -5,7 +5,7 @@ from asyncio import Event, sleep
 import pytest
 
 from kits.scripted_caller import add, private_room, topic_of
-from kukuri_sidecar.node.room_files.mentions import Mentions
+from kukuri_sidecar.rooms.room_files.mentions import Mentions
 from sim.family import send, start
 from sim.town.internet import Line
 from sim.town.streams import seconds_until

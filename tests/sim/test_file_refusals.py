@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from kits.scripted_caller import NOT_HELD, add, outsider, private_room, sealed_name, topic_of
 from kukuri_sidecar.errors import ModeMismatch, SidecarError
-from kukuri_sidecar.node.blobs import uploads
-from kukuri_sidecar.node.room_files.constants import FILES_STREAM
+from kukuri_sidecar.rooms.blobs import uploads
+from kukuri_sidecar.rooms.room_files.constants import FILES_STREAM
 from kukuri_sidecar.wire import room_files as wire
 from kukuri_sidecar.wire.blob_request import BUSY, UNAVAILABLE
 from kukuri_sidecar.wire.history import TIME_BYTES

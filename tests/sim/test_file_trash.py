@@ -9,7 +9,7 @@ from e2e.groups import bring, create, lists, meet, pause, put, reads, remove_unh
 from e2e.hosts import join, refused, until
 from e2e.kept_files import PUBLIC, add, becomes, cached, fetch, kept, naming, share
 from kits.freed_files import ROOM, SMALL, goes, has_trash, held, keeps_only, moderated, picture, retract, say
-from kukuri_sidecar.node.room_files.trash import DUE_S, GRACE_S
+from kukuri_sidecar.rooms.room_files.trash import DUE_S, GRACE_S
 from sim.town.host import node
 from sim.town.town import in_town
 

@@ -8,9 +8,9 @@ import pytest
 from kits import account_kit
 from kits.newcomer_kit import BUDGET, SLOW, answers_at_once, fill, get, newcomer
 from kukuri_sidecar.errors import NotCaughtUp, UnknownTopic
-from kukuri_sidecar.node.backup.restoring import restore
-from kukuri_sidecar.node.backup.writing import back_up
-from kukuri_sidecar.node.shared_state.first_catch_up import WAIT_S
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.backup.writing import back_up
+from kukuri_sidecar.rooms.shared_state.first_catch_up import WAIT_S
 from sim.family import founder, start
 from sim.town.internet import Line
 from sim.town.town import in_town

@@ -8,7 +8,7 @@ import pytest
 from kits.dates_kit import listed, started
 from kits.room_secrets import KEY_HEX, PASSWORD
 from kukuri_sidecar.errors import AccessMismatch, InvalidParams
-from kukuri_sidecar.node.backup.restoring import restore
+from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.wire.hashes import derive_topic_id
 from kukuri_sidecar.wire.private_topic import TopicKeys, key_of_password
 from sim.town.keeper import serve

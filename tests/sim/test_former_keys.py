@@ -5,10 +5,10 @@ from asyncio import sleep
 import pytest
 
 from kits.account_kit import start_with_own_key
-from kukuri_sidecar.node.backup.restoring import restore
-from kukuri_sidecar.node.identity_rotation import rotate_identity
-from kukuri_sidecar.node.shared_state import replica
+from kukuri_sidecar.assembly.identity_rotation import rotate_identity
 from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.shared_state import replica
 from kukuri_sidecar.wire.keys import SecretKey
 from sim.family import count, guest, send
 from sim.timeline import Device

@@ -10,8 +10,8 @@ from e2e.kept_files import add as add_to
 from e2e.kept_files import naming
 from kits import freed_files
 from kits.scripted_caller import add, private_room
-from kukuri_sidecar.node.room_files.mentions import Mentions
-from kukuri_sidecar.node.room_files.tracker import Tracker
+from kukuri_sidecar.rooms.room_files.mentions import Mentions
+from kukuri_sidecar.rooms.room_files.tracker import Tracker
 from sim.family import send, start
 from sim.town.host import node
 from sim.town.town import in_town

@@ -5,10 +5,10 @@ from collections import Counter
 
 import pytest
 
-from kukuri_sidecar.node.history.queries import query, read_marks
-from kukuri_sidecar.node.history.side_table import SideTable
 from kukuri_sidecar.proto.group.log import Entry
 from kukuri_sidecar.proto.group.roster import Roster
+from kukuri_sidecar.rooms.history.queries import query, read_marks
+from kukuri_sidecar.rooms.history.side_table import SideTable
 from kukuri_sidecar.wire import read_mark
 from sim.family import count, founder, guest, send, switch
 from sim.mark_costs import age

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from kukuri_sidecar.assembly.insight import survey
+from kukuri_sidecar.assembly.insight.insight import CALM_S
 from kukuri_sidecar.events import HealthChangedEvent
-from kukuri_sidecar.node.insight import survey
-from kukuri_sidecar.node.insight.insight import CALM_S
 from kukuri_sidecar.node.storage.trouble import Trouble
 from sim.town.keeper import serve
 from sim.town.town import in_town

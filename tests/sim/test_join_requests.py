@@ -9,15 +9,15 @@ import pytest
 from kits import account_kit as accounts
 from kits.account_kit import group, members, restart
 from kits.door_kit import FIXED_PORT, add_keeper, apply, connected, decide, door, has, lists, start
+from kukuri_sidecar.assembly.servers import kept_rooms
+from kukuri_sidecar.assembly.servers.keeper import invited
 from kukuri_sidecar.errors import InvalidConfig, InvalidParams, JoinDeclined, Removed, UnknownMember
 from kukuri_sidecar.events import GroupChangedEvent, GroupJoinRequestEvent, PeerStateEvent
-from kukuri_sidecar.node.backup.restoring import restore
-from kukuri_sidecar.node.groups import request_file
-from kukuri_sidecar.node.servers import kept_rooms
-from kukuri_sidecar.node.servers.keeper import invited
 from kukuri_sidecar.node.storage import profile
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.proto.group import holding
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.groups import request_file
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from sim.town import applicants
 from sim.town.host import NO_SERVERS

@@ -7,9 +7,9 @@ import pytest
 from e2e.groups import bring, create, enter, invite, meet, pause, put, reads, say, shows, synced, texts
 from e2e.hosts import holds, join, until
 from e2e.kept_files import PICTURE, PRIVATE, PUBLIC, fetch, kept, share
+from kukuri_sidecar.assembly.servers.keeper import check_overrides, named
+from kukuri_sidecar.assembly.servers.kept_rooms import delete, measure
 from kukuri_sidecar.errors import InvalidConfig
-from kukuri_sidecar.node.servers.keeper import check_overrides, named
-from kukuri_sidecar.node.servers.kept_rooms import delete, measure
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.proto.history.limits import MAX_BYTES, MAX_FOREVER_BYTES
 from kukuri_sidecar.wire.ids import TopicId

@@ -30,10 +30,10 @@ from kits.operator_kit import (
     unwritable,
 )
 from kits.sealing_kit import KEY, spellings
-from kukuri_sidecar.node.servers import expiry
-from kukuri_sidecar.node.servers.enrolled_marks import MARKS_FOLDER
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
-from kukuri_sidecar.node.servers.keeper_reasons import REASONS, UNCLAIMED
+from kukuri_sidecar.assembly.servers import expiry
+from kukuri_sidecar.assembly.servers.enrolled_marks import MARKS_FOLDER
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.keeper_reasons import REASONS, UNCLAIMED
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.wire.enrolment import Request, Step, key_proof
 from kukuri_sidecar.wire.ids import EndpointId, TopicId

@@ -18,7 +18,7 @@ from kits.operator_kit import (
     stored,
 )
 from kits.sealing_kit import KEY
-from kukuri_sidecar.node.servers.enrolled_register import Register
+from kukuri_sidecar.assembly.servers.enrolled_register import Register
 from kukuri_sidecar.wire.ids import TopicId
 from sim.town.keeper import serve
 from sim.town.town import in_town

@@ -6,9 +6,9 @@ from asyncio import sleep
 import pytest
 
 from e2e.groups import bring, create, reads, say
+from kukuri_sidecar.assembly.servers.enrolled import Enrolled
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.errors import InvalidConfig
-from kukuri_sidecar.node.servers.enrolled import Enrolled
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.terminal.rooms import _delete_enrolled
 from kukuri_sidecar.wire.enrolment import Step, decode_request, rank
 from kukuri_sidecar.wire.ids import TopicId

@@ -64,8 +64,8 @@ async def start_keeper(laptop):
     laptop.options = {"defaults": program.module("terminal.keeper_options").DEFAULTS, "is_server": True}
     node = (await laptop.start()).sidecar.node
     with laptop._running():
-        keeper = program.module("node.servers.keeper").Keeper(node, {}, None, pytest.fail)
-        assert not await keeper.start([], program.module("node.servers.enrolled").Terms(is_open=True))
+        keeper = program.module("assembly.servers.keeper").Keeper(node, {}, None, pytest.fail)
+        assert not await keeper.start([], program.module("assembly.servers.enrolled").Terms(is_open=True))
 
 
 @pytest.mark.parametrize("old", ["members", "keeper"])

@@ -12,14 +12,14 @@ import pytest
 from e2e.groups import bring, create, invite, say
 from e2e.kept_files import PICTURE, absent, fetch, kept, naming, share, share_private
 from kits.calls import calls_of
+from kukuri_sidecar.assembly.servers import kept_rooms
+from kukuri_sidecar.assembly.servers.status import Status
 from kukuri_sidecar.net.http_server import HttpRequest
-from kukuri_sidecar.node.groups.warnings import KEEPERS_FILES
-from kukuri_sidecar.node.room_files import index
-from kukuri_sidecar.node.room_files.answers import Answers
-from kukuri_sidecar.node.room_files.constants import INDEX_FILE
-from kukuri_sidecar.node.room_files.index import Index, wanted_files
-from kukuri_sidecar.node.servers import kept_rooms
-from kukuri_sidecar.node.servers.status import Status
+from kukuri_sidecar.rooms.groups.warnings import KEEPERS_FILES
+from kukuri_sidecar.rooms.room_files import index
+from kukuri_sidecar.rooms.room_files.answers import Answers
+from kukuri_sidecar.rooms.room_files.constants import INDEX_FILE
+from kukuri_sidecar.rooms.room_files.index import Index, wanted_files
 from kukuri_sidecar.terminal import rooms
 from sim.devices import b64
 from sim.town.host import NO_SERVERS, Host
@@ -317,7 +317,7 @@ async def test_a_removal_and_its_preview_warn_of_files(town, case):
             await one.quit()
         await serve(box, enrol=True)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("kukuri_sidecar.node.room_files.room.Room._send", lambda *_: None)
+            patch.setattr("kukuri_sidecar.rooms.room_files.room.Room._send", lambda *_: None)
             await ada.laptop.start()
             await sleep(10)
         assert box.id in ada.laptop.neighbors(topic)
@@ -348,7 +348,7 @@ async def test_a_lone_device_knows_without_its_keeper_whether_there_are_files(to
     await sleep(5)
     assert not await is_warned(ada, topic, box)
     with monkeypatch.context() as patch:  # A history that is too long to read may name files.
-        patch.setattr("kukuri_sidecar.node.room_files.at_risk.LOOK_S", 0)
+        patch.setattr("kukuri_sidecar.rooms.room_files.at_risk.LOOK_S", 0)
         assert await is_warned(ada, topic, box)
     await share(ada, topic, PHOTO)
     assert await is_warned(ada, topic, box)

@@ -6,10 +6,10 @@ import pytest
 
 from e2e.groups import bring, create
 from e2e.kept_files import PICTURE, fetch, kept, share
-from kukuri_sidecar.node.room_files.collector import Collector
-from kukuri_sidecar.node.room_files.constants import INDEX_FILE, SEALED_FOLDER
-from kukuri_sidecar.node.room_files.room import Room
 from kukuri_sidecar.node.storage.names import all_names
+from kukuri_sidecar.rooms.room_files.collector import Collector
+from kukuri_sidecar.rooms.room_files.constants import INDEX_FILE, SEALED_FOLDER
+from kukuri_sidecar.rooms.room_files.room import Room
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
 from sim.town.loop import RUNNING

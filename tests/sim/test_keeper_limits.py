@@ -11,9 +11,9 @@ from e2e.hosts import join
 from e2e.kept_files import fetch, kept, share
 from kits.operator_kit import app, copy_of, enrolled, lose_table, meets, open_keeper, rows, stored, unwritable
 from kits.sealing_kit import KEY
-from kukuri_sidecar.node.backup.restoring import restore
-from kukuri_sidecar.node.backup.writing import back_up
-from kukuri_sidecar.node.servers import expiry
+from kukuri_sidecar.assembly.servers import expiry
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.backup.writing import back_up
 from sim.town.host import machine, node
 from sim.town.keeper import serve
 from sim.town.system import full_disk

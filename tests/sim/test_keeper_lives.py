@@ -3,10 +3,10 @@
 import pytest
 from anyio import sleep
 
-from kukuri_sidecar.node.account.account import Account
-from kukuri_sidecar.node.enrolment import choice
-from kukuri_sidecar.node.enrolment.roll import Roll
-from kukuri_sidecar.node.enrolment.service import SETTLE_S
+from kukuri_sidecar.rooms.account.account import Account
+from kukuri_sidecar.rooms.enrolment import choice
+from kukuri_sidecar.rooms.enrolment.roll import Roll
+from kukuri_sidecar.rooms.enrolment.service import SETTLE_S
 from sim.town.keeper_lives import MISHAPS, tell
 
 IN_EVERY_LIFE = {*MISHAPS, "away", "OFFER", "message compared", "state compared", "copies counted"}

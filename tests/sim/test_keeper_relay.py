@@ -7,8 +7,8 @@ from asyncio import sleep
 import pytest
 
 from kits.operator_kit import enrolled, open_keeper
-from kukuri_sidecar.node.servers.keeper import Keeper
-from kukuri_sidecar.node.servers.limit_guard import OPTIONS
+from kukuri_sidecar.assembly.servers.keeper import Keeper
+from kukuri_sidecar.assembly.servers.limit_guard import OPTIONS
 from kukuri_sidecar.serve import _begin_keeping
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.ticket import decode_ticket, encode_ticket

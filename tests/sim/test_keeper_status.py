@@ -9,15 +9,15 @@ import pytest
 from e2e.groups import create, say
 from e2e.hosts import until
 from install.guides import blocks
+from kukuri_sidecar.assembly.insight.survey import Survey
+from kukuri_sidecar.assembly.servers import allowances
+from kukuri_sidecar.assembly.servers.enrolled import Enrolled
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.keeper_reasons import REASONS
+from kukuri_sidecar.assembly.servers.refusals import TOLD_S, Refusals
+from kukuri_sidecar.assembly.servers.status import Status
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.net.http_server import HttpRequest
-from kukuri_sidecar.node.insight.survey import Survey
-from kukuri_sidecar.node.servers import allowances
-from kukuri_sidecar.node.servers.enrolled import Enrolled
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
-from kukuri_sidecar.node.servers.keeper_reasons import REASONS
-from kukuri_sidecar.node.servers.refusals import TOLD_S, Refusals
-from kukuri_sidecar.node.servers.status import Status
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.terminal.rooms import _delete_enrolled
 from kukuri_sidecar.wire.enrolment import Request, Step, decode_request, encode_request
@@ -84,7 +84,8 @@ async def look(served, *names):
 def told(monkeypatch):
     lines = []
     monkeypatch.setattr(
-        "kukuri_sidecar.node.servers.refusals._log.warning", lambda text, *parts: lines.append(text % parts)
+        "kukuri_sidecar.assembly.servers.refusals._log.warning",
+        lambda text, *parts: lines.append(text % parts),
     )
     return lines
 

@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from kukuri_sidecar.node.replication import inbox
-from kukuri_sidecar.node.replication.service import LAST_SEND_S
+from kukuri_sidecar.rooms.replication import inbox
+from kukuri_sidecar.rooms.replication.service import LAST_SEND_S
 from sim.family import founder, guest
 from sim.town.town import in_town
 

@@ -6,8 +6,8 @@ import pytest
 
 from kits.room_secrets import PASSWORD
 from kukuri_sidecar.errors import UnknownTopic
-from kukuri_sidecar.node.groups.names import log_name
-from kukuri_sidecar.node.replication import holders
+from kukuri_sidecar.rooms.groups.names import log_name
+from kukuri_sidecar.rooms.replication import holders
 from sim.family import founder, guest, send, start
 from sim.leavers import WRITES, restart, restart_without_the_topic, with_keeper
 from sim.town.system import full_disk

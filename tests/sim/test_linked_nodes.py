@@ -38,9 +38,9 @@ from kukuri_sidecar.errors import (
     Removed,
     UnknownTopic,
 )
-from kukuri_sidecar.node.account.store import STORE_BYTES, entries_under
-from kukuri_sidecar.node.backup.restoring import restore
-from kukuri_sidecar.node.backup.writing import back_up
+from kukuri_sidecar.rooms.account.store import STORE_BYTES, entries_under
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.backup.writing import back_up
 from kukuri_sidecar.wire.account_secret import decode_secret, derive
 from sim.town.stories import WAYS
 from sim.town.town import in_town

@@ -5,8 +5,8 @@ from asyncio import sleep
 import pytest
 
 from kukuri_sidecar.errors import InvalidParams
-from kukuri_sidecar.node.history.folding import MAX_EMOJIS
-from kukuri_sidecar.node.history.queries.index import Index
+from kukuri_sidecar.rooms.history.folding import MAX_EMOJIS
+from kukuri_sidecar.rooms.history.queries.index import Index
 from kukuri_sidecar.rpc.methods.filters import MAX_SENDERS
 from sim.family import count, founder, guest, listed, send
 from sim.town.town import in_town

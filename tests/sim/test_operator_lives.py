@@ -2,9 +2,9 @@
 
 import pytest
 
-from kukuri_sidecar.node.room_files import at_risk
-from kukuri_sidecar.node.servers.enrolled_adoption import Unclaimed
-from kukuri_sidecar.node.servers.limit_guard import LimitGuard
+from kukuri_sidecar.assembly.servers.enrolled_adoption import Unclaimed
+from kukuri_sidecar.assembly.servers.limit_guard import LimitGuard
+from kukuri_sidecar.rooms.room_files import at_risk
 from sim.town.operator_lives import BAD_DAYS, tell
 
 LIVES = [

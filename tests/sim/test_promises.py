@@ -8,9 +8,9 @@ import pytest
 from kits import group_kit
 from kukuri_sidecar.errors import NotDelivered
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.groups.conversations import Conversations
-from kukuri_sidecar.node.groups.opener import _masked
 from kukuri_sidecar.proto.group.access import GroupAccess
+from kukuri_sidecar.rooms.groups.conversations import Conversations
+from kukuri_sidecar.rooms.groups.opener import _masked
 from kukuri_sidecar.wire.keys import SecretKey
 from sim.family import count, founder, guest, send, start
 from sim.town.stories import WAYS

@@ -4,8 +4,8 @@ from asyncio import sleep
 
 import pytest
 
-from kukuri_sidecar.node.history.queries import mark_sharing
-from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
+from kukuri_sidecar.rooms.history.queries import mark_sharing
+from kukuri_sidecar.rooms.history.queries.read_marks import ReadMarks
 from kukuri_sidecar.wire import read_mark
 from sim.family import count, founder, guest, send
 from sim.mark_costs import age

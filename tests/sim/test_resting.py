@@ -94,7 +94,7 @@ async def test_addresses_that_stay_silent_do_not_keep_a_group_awake(town):
         assert searches[0]["announced"]
         await sleep(AWAKE_S)
     assert woke == [True] * WAKES_BURST + [False]
-    meeting, node = OURS.module("node.diagnostics.topic_meeting"), ada.sidecar.node
+    meeting, node = OURS.module("assembly.diagnostics.topic_meeting"), ada.sidecar.node
     with ada._running():
         searches = meeting.searches_of(node, node.topics.find(bytes.fromhex(topic_id)))
     assert [(one.announced, one.is_resting) for one in searches] == [(False, True), (True, False)]

@@ -6,7 +6,7 @@ import pytest
 
 from kits.group_kit import contents
 from kukuri_sidecar.errors import NotDelivered, NotPermitted
-from kukuri_sidecar.node.shared_state.host_calls import HostCall
+from kukuri_sidecar.rooms.shared_state.host_calls import HostCall
 from kukuri_sidecar.wire.rulings import AdminsOnly, ReadOnly
 from sim.family import count, founder, guest, listed, send, switch
 from sim.town.town import in_town

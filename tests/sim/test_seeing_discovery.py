@@ -5,8 +5,8 @@ from math import inf
 
 import pytest
 
+from kukuri_sidecar.assembly.insight.health import GRACE_S
 from kukuri_sidecar.node.dht.dht import MANY_SILENT
-from kukuri_sidecar.node.insight.health import GRACE_S
 from kukuri_sidecar.wire import bencode
 from kukuri_sidecar.wire.addr import SocketAddr
 from sim.town.host import NO_SERVERS

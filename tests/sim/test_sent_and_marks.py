@@ -5,10 +5,10 @@ from asyncio import gather, get_running_loop, sleep
 import msgspec
 import pytest
 
-from kukuri_sidecar.node.history import marks
-from kukuri_sidecar.node.replication.unsent import Unsent
 from kukuri_sidecar.node.topics.publisher import Publisher
 from kukuri_sidecar.node.topics.receipts import Receipts
+from kukuri_sidecar.rooms.history import marks
+from kukuri_sidecar.rooms.replication.unsent import Unsent
 from sim.family import count, founder, guest, listed, send
 from sim.town.town import in_town
 

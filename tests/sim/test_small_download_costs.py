@@ -7,8 +7,8 @@ from weakref import WeakSet
 
 import pytest
 
-from kukuri_sidecar.node.blobs.constants import MAX_DOWNLOADS
-from kukuri_sidecar.node.blobs.partial import InMemory
+from kukuri_sidecar.rooms.blobs.constants import MAX_DOWNLOADS
+from kukuri_sidecar.rooms.blobs.partial import InMemory
 from kukuri_sidecar.wire.bao import GROUP_BYTES
 from sim.family import founder
 from sim.safe_files import add, member, opens

@@ -5,8 +5,8 @@ from asyncio import sleep
 import pytest
 
 from kits.account_kit import start_with_own_key
-from kukuri_sidecar.node.backup.restoring import restore
-from kukuri_sidecar.node.room_files import spares
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.room_files import spares
 from sim.family import founder
 from sim.leavers import restart
 from sim.safe_files import (
@@ -137,7 +137,7 @@ async def test_any_other_end_puts_it_into_the_trash_until_it_is_named_again(town
 
 @in_town
 async def test_the_trash_ends_after_its_time(town, monkeypatch):
-    monkeypatch.setattr("kukuri_sidecar.node.room_files.trash.KEPT_DAYS", 2)
+    monkeypatch.setattr("kukuri_sidecar.rooms.room_files.trash.KEPT_DAYS", 2)
     ada = await founder(town)
     ben = await member(town, ada)
     await put(ben, "avatar", await add(ben))

@@ -10,14 +10,14 @@ import anyio
 import pytest
 
 from kits.account_kit import events, group, start, until
-from kukuri_sidecar.node.node import Node
-from kukuri_sidecar.node.persistence.memory import Keeper
+from kukuri_sidecar.assembly.node import Node
 from kukuri_sidecar.node.service import Service
-from kukuri_sidecar.node.shared_state import store as state_store
 from kukuri_sidecar.node.storage import open_files
 from kukuri_sidecar.node.storage.sqlite_file import SqliteFile
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.group.account.core import Account
+from kukuri_sidecar.rooms.persistence.memory import Keeper
+from kukuri_sidecar.rooms.shared_state import store as state_store
 from sim.town.town import in_town
 
 

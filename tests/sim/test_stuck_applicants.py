@@ -10,10 +10,10 @@ import pytest
 from kits.account_kit import group, members, restart
 from kits.door_kit import apply, decide, door, has, lists, start
 from kukuri_sidecar.events import GroupChangedEvent, GroupJoinRequestEvent, PeerStateEvent
-from kukuri_sidecar.node.backup.restoring import restore
-from kukuri_sidecar.node.groups import applicant
 from kukuri_sidecar.node.storage import profile
 from kukuri_sidecar.proto.group import holding
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.groups import applicant
 from sim.town.town import in_town
 
 DAY_S = 86_400

@@ -9,13 +9,13 @@ from types import SimpleNamespace
 import anyio
 import pytest
 
+from kukuri_sidecar.assembly.node import Node
+from kukuri_sidecar.assembly.servers.dht_server import DhtServer, DhtServerOptions
+from kukuri_sidecar.assembly.startup import NodeOptions
 from kukuri_sidecar.events import PeerStateEvent
 from kukuri_sidecar.net.movable_timer import MovableTimer
 from kukuri_sidecar.net.network_watch import SLEPT_S, TICK_S
-from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.rendezvous.search import Plan
-from kukuri_sidecar.node.servers.dht_server import DhtServer, DhtServerOptions
-from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.quic.connection import PROOF_S
@@ -61,11 +61,11 @@ class Machines:
         monkeypatch.setattr("anyio.to_thread.run_sync", inline)
         for name, value in {
             "net.udp.UdpSocket": self.net.bind,
-            "node.servers.dht_server.UdpSocket": self.net.bind,
+            "assembly.servers.dht_server.UdpSocket": self.net.bind,
             "net.network_watch._open_netlink": lambda: None,
             "net.network_watch.find_gateway": lambda: None,
-            "node.node.SystemRandom": lambda: Random(rng.random()),
-            "node.node.wall_ms": lambda: round(1000 * (anyio.current_time() + self.wall_lead_s)),
+            "assembly.node.SystemRandom": lambda: Random(rng.random()),
+            "assembly.node.wall_ms": lambda: round(1000 * (anyio.current_time() + self.wall_lead_s)),
         }.items():
             monkeypatch.setattr(f"kukuri_sidecar.{name}", value)
 

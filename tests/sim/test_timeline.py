@@ -3,7 +3,7 @@
 import pytest
 
 from kits.cases import slow
-from kukuri_sidecar.node.history.queries.index import Index
+from kukuri_sidecar.rooms.history.queries.index import Index
 from sim.timeline import TimelineLife
 from sim.town.town import run
 

@@ -8,9 +8,9 @@ from sqlite3 import connect
 import pytest
 
 from kukuri_sidecar.errors import InvalidParams, LimitReached, NotPermitted, UnknownMessage
-from kukuri_sidecar.node.history import folding
-from kukuri_sidecar.node.history.queries import mark_sharing, read_marks
-from kukuri_sidecar.node.history.timeline.retraction import _retract_own
+from kukuri_sidecar.rooms.history import folding
+from kukuri_sidecar.rooms.history.queries import mark_sharing, read_marks
+from kukuri_sidecar.rooms.history.timeline.retraction import _retract_own
 from kukuri_sidecar.wire import read_mark
 from kukuri_sidecar.wire.envelope import parse_envelope
 from sim.family import count, founder, guest, listed, send, start, switch

@@ -5,8 +5,8 @@ from asyncio import create_task, gather, sleep
 from base64 import b64encode
 
 from kukuri_sidecar.net.bell import Bell
-from kukuri_sidecar.node.backup import unfetched
-from kukuri_sidecar.node.replication import unsent as unsent_module
+from kukuri_sidecar.rooms.backup import unfetched
+from kukuri_sidecar.rooms.replication import unsent as unsent_module
 from sim.family import count, founder, guest, send, start
 from sim.town.town import in_town
 

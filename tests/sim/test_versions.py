@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from kits.account_kit import events
-from kukuri_sidecar.node.groups.log_file import SWEPT, LogFile
-from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.topics.comparison import Comparison
 from kukuri_sidecar.node.topics.streams import TopicStreams
 from kukuri_sidecar.proto.group.strangers import examine
+from kukuri_sidecar.rooms.groups.log_file import SWEPT, LogFile
+from kukuri_sidecar.rooms.groups.names import log_name
 from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body
 from kukuri_sidecar.wire.group_log import Records, encode_frame, record_id
 from kukuri_sidecar.wire.keys import SecretKey
@@ -65,8 +65,8 @@ async def test_only_a_version_before_0_10_is_asked_to_update(town, monkeypatch, 
 async def test_a_sidecar_without_a_version_is_too_old_but_a_plain_peer_is_not(town, monkeypatch, is_sidecar):
     monkeypatch.setattr(TopicStreams, "show", lambda *_: None)
     hello = control_body(OURS & ~Capability.SYNC_2) if is_sidecar else b"\x01\x03\x00"
-    for module in ("topics.streams", "replication.stream"):
-        monkeypatch.setattr(f"kukuri_sidecar.node.{module}.control_body", lambda _: hello)
+    for module in ("node.topics.streams", "rooms.replication.stream"):
+        monkeypatch.setattr(f"kukuri_sidecar.{module}.control_body", lambda _: hello)
     club = await Club(town).found()
     await club.bring()
     await sleep(120)

@@ -7,7 +7,7 @@ import pytest
 
 from e2e.groups import bring, create, invite
 from kits.terminal_kit import run, terminal
-from kukuri_sidecar.node.backup.encryption import MAGIC
+from kukuri_sidecar.rooms.backup.encryption import MAGIC
 from peers.sidecar import named, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.e2e]

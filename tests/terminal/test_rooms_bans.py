@@ -8,9 +8,9 @@ import subprocess
 import pytest
 
 from install.guides import blocks
-from kukuri_sidecar.node.groups.names import log_name
-from kukuri_sidecar.node.servers.enrolled_register import Register
-from kukuri_sidecar.node.servers.enrolled_table import Row
+from kukuri_sidecar.assembly.servers.enrolled_register import Register
+from kukuri_sidecar.assembly.servers.enrolled_table import Row
+from kukuri_sidecar.rooms.groups.names import log_name
 from kukuri_sidecar.terminal import rooms
 from kukuri_sidecar.terminal.arguments import make_parser
 from kukuri_sidecar.terminal.decoding import UnusableInput

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kukuri_sidecar.node.history.queries.packed_mark import PackedMark
+from kukuri_sidecar.rooms.history.queries.packed_mark import PackedMark
 from kukuri_sidecar.wire.read_mark import MAX_DEVICES, MAX_SESSIONS, ReadMark, decode_mark, encode_whole
 
 NOW_MS = 10_000

@@ -1,4 +1,4 @@
-"""The node: peers, topics, discovery, rendezvous and the DHT, composed in ``node.node``.
+"""The network layer: discovery, peers and topics, with their configuration and the profile's files.
 
-The JSON-RPC interface is in ``rpc``, the QUIC sockets are in ``net``.
+It knows nothing of ``rooms``. The QUIC sockets are in ``net``.
 """

@@ -10,12 +10,12 @@ from msgspec import Struct
 if TYPE_CHECKING:
     from asyncio import Task
 
+    from kukuri_sidecar.assembly.live_config import Configured
+    from kukuri_sidecar.assembly.node import Node, ShutdownReport
+    from kukuri_sidecar.assembly.startup import NodeOptions
     from kukuri_sidecar.events import Event
     from kukuri_sidecar.node.config.file import ConfigFile
-    from kukuri_sidecar.node.live_config import Configured
-    from kukuri_sidecar.node.node import Node, ShutdownReport
     from kukuri_sidecar.node.providers.registry import ProviderRegistry
-    from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.rpc.feed import Feed
     from kukuri_sidecar.rpc.logs import LogRing
     from kukuri_sidecar.wire.keys import SecretKey

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 
 from kukuri_sidecar.errors import FileExists, InvalidParams
-from kukuri_sidecar.node.backup.writing import IS_SEALED, back_up
+from kukuri_sidecar.rooms.backup.writing import IS_SEALED, back_up
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.paths import absolute
 from kukuri_sidecar.terminal.progress_bar import amount, shown

@@ -7,9 +7,9 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from kukuri_sidecar.assembly.diagnostics.advice import ADVICE
 from kukuri_sidecar.net.bind_error import IN_USE
 from kukuri_sidecar.node.config.sources import merge
-from kukuri_sidecar.node.diagnostics.advice import ADVICE
 from kukuri_sidecar.terminal.config_check import check_addresses, check_config, temporary_config
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.doctor_topics import Visit, visits_of

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 import msgspec
 from msgspec.structs import replace
 
+from kukuri_sidecar.assembly.diagnostics.topic_advice import finding
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.node.diagnostics.topic_advice import finding
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.host import Host, Json
 from kukuri_sidecar.terminal.secret_files import read_invitation_lines, read_password

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from kukuri_sidecar.common_types import MAX_BLOB_BYTES
 from kukuri_sidecar.errors import DecodeError, SidecarError
-from kukuri_sidecar.node.blobs.files import put_in_place, refuse_existing, typed_errors
-from kukuri_sidecar.node.blobs.long_paths import extended, shown
+from kukuri_sidecar.rooms.blobs.files import put_in_place, refuse_existing, typed_errors
+from kukuri_sidecar.rooms.blobs.long_paths import extended, shown
 from kukuri_sidecar.terminal.decoding import UnusableInput, checked_text
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
 from kukuri_sidecar.terminal.paths import absolute, is_text, reachable

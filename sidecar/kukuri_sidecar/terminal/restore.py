@@ -5,8 +5,8 @@ from __future__ import annotations
 import argparse
 
 from kukuri_sidecar.errors import WrongPassword
-from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.storage.location import naming
+from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.paths import absolute
 from kukuri_sidecar.terminal.progress_bar import shown

@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 import anyio
 
-from kukuri_sidecar.node.replication import two_cores
+from kukuri_sidecar.rooms.replication import two_cores
 from peers.sidecar import Json, Sidecar
 from sim.town.host import NO_SERVERS, Host
 from sim.town.loop import RUNNING

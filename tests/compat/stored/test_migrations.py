@@ -18,7 +18,7 @@ from e2e.private_messages import has_private
 from kits.backup_kit import night, quiet
 from kits.freed_files import SMALL, given_up, keeps_only
 from kits.public_kit import TOPIC, count
-from kukuri_sidecar.node.backup.restoring import restore
+from kukuri_sidecar.rooms.backup.restoring import restore
 from peers.sidecar import node
 from sim.town.town import in_town
 

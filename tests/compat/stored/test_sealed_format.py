@@ -8,7 +8,7 @@ import pytest
 from e2e.groups import texts
 from e2e.hosts import close_stdin, refused
 from kits.sealing_kit import KEY, OTHER_KEY, files_of, spellings
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from peers.sidecar import LOOPBACK, named, node, sidecar
 
 pytestmark = pytest.mark.anyio

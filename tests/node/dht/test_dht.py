@@ -8,10 +8,10 @@ from random import Random
 import anyio
 import pytest
 
+from kukuri_sidecar.assembly.servers.dht_server import LOCAL
 from kukuri_sidecar.node.dht import dht as module
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.dht.findings import Finding
-from kukuri_sidecar.node.servers.dht_server import LOCAL
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.events import (

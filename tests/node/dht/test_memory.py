@@ -10,9 +10,9 @@ import msgspec
 import pytest
 
 from kukuri_sidecar.node.dht.memory import DHT_FILE, DhtMemory
-from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.dht.saved import MAX_SAVED_NODES, SavedNode
+from kukuri_sidecar.rooms.persistence.memory import Memory
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId

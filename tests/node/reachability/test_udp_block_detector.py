@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kukuri_sidecar.node.insight import health
+from kukuri_sidecar.assembly.insight import health
 from kukuri_sidecar.node.reachability.udp_block_detector import (
     LOOK_S,
     MIN_DENIED,

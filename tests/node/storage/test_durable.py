@@ -8,13 +8,13 @@ from types import SimpleNamespace
 import pytest
 
 from kukuri_sidecar.errors import FileError, StorageError
-from kukuri_sidecar.node.backup.writing import back_up
-from kukuri_sidecar.node.groups.log_file import LogFile
-from kukuri_sidecar.node.groups.names import log_name
-from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, PEERS_FILE, PRIVATE_TOPICS_FILE, TOPICS_FILE
 from kukuri_sidecar.node.storage import durable
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.rooms.backup.writing import back_up
+from kukuri_sidecar.rooms.groups.log_file import LogFile
+from kukuri_sidecar.rooms.groups.names import log_name
+from kukuri_sidecar.rooms.persistence.memory import GROUPS_FILE, PEERS_FILE, PRIVATE_TOPICS_FILE, TOPICS_FILE
 
 fcntl = pytest.importorskip("fcntl")
 

@@ -10,7 +10,12 @@ from typing import Any
 import pytest
 
 from kukuri_sidecar.node.dht.memory import DHT_FILE, DhtMemory
-from kukuri_sidecar.node.persistence.memory import (
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.remembered import RememberedPlan, RememberedTopic
+from kukuri_sidecar.proto.dht.saved import SavedNode
+from kukuri_sidecar.proto.score import Fault
+from kukuri_sidecar.rooms.persistence.memory import (
     BANS_FILE,
     OPINIONS_FILE,
     PEERS_FILE,
@@ -22,11 +27,6 @@ from kukuri_sidecar.node.persistence.memory import (
     RememberedPeer,
     RememberedRecord,
 )
-from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.remembered import RememberedPlan, RememberedTopic
-from kukuri_sidecar.proto.dht.saved import SavedNode
-from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId

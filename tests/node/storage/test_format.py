@@ -7,9 +7,9 @@ import pytest
 
 from kukuri_sidecar import __version__
 from kukuri_sidecar.errors import ProfileTooNew
-from kukuri_sidecar.node.backup import archive
-from kukuri_sidecar.node.backup.writing import back_up
 from kukuri_sidecar.node.storage import profile
+from kukuri_sidecar.rooms.backup import archive
+from kukuri_sidecar.rooms.backup.writing import back_up
 from peers.sidecar import RpcError, command, named, node, sidecar
 
 pytestmark = pytest.mark.anyio

@@ -14,6 +14,8 @@ import pytest
 
 from kits.backup_kit import night, quiet
 from kits.sealing_kit import KEY, OTHER_KEY, files_of, revealing
+from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable, Row
+from kukuri_sidecar.assembly.startup import NodeOptions, begin, open_profile
 from kukuri_sidecar.errors import (
     HostIdentity,
     IdentityCorrupt,
@@ -22,13 +24,11 @@ from kukuri_sidecar.errors import (
     ProfileLocked,
     StorageError,
 )
-from kukuri_sidecar.node.backup.archive import Member, packed
-from kukuri_sidecar.node.backup.restoring import restore
-from kukuri_sidecar.node.backup.summary import summary
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable, Row
-from kukuri_sidecar.node.startup import NodeOptions, begin, open_profile
 from kukuri_sidecar.node.storage.profile import MAX_FILE_BYTES, Profile, write_private
 from kukuri_sidecar.node.storage.sealing import BLOCK_BYTES, CHECK_FILE, MAGIC, seal, unseal
+from kukuri_sidecar.rooms.backup.archive import Member, packed
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.backup.summary import summary
 from kukuri_sidecar.wire import keys
 from kukuri_sidecar.wire.private_topic import TopicKeys
 from peers.sidecar import LOOPBACK, ROOT
@@ -265,8 +265,8 @@ def test_a_key_without_a_profile_has_no_effect():
 def test_a_restore_names_a_file_that_is_too_large_to_seal(plain, tmp_path, monkeypatch):
     night(plain)
     monkeypatch.setattr("kukuri_sidecar.node.storage.sealing_pass.ROOM_BYTES", 1)
-    for module in "backup.restoring", "storage.profile":
-        monkeypatch.setattr(f"kukuri_sidecar.node.{module}.MAX_FILE_BYTES", (plain / LIST).stat().st_size - 1)
+    for module in "rooms.backup.restoring", "node.storage.profile":
+        monkeypatch.setattr(f"kukuri_sidecar.{module}.MAX_FILE_BYTES", (plain / LIST).stat().st_size - 1)
     warnings = restore(tmp_path / "backup", tmp_path / "new", None, quiet, storage_key=KEY)
     assert any(one.startswith(f"{LIST} may not be sealed") for one in warnings)
     assert (tmp_path / "new" / LIST).read_bytes() == (plain / LIST).read_bytes()

@@ -18,12 +18,20 @@ from typing import Any
 import anyio
 import pytest
 
+from kukuri_sidecar.assembly.identity_rotation import rotate_identity
+from kukuri_sidecar.assembly.node import Node
+from kukuri_sidecar.assembly.startup import NodeOptions
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.config.settings import CONFIG_FILE, Settings
 from kukuri_sidecar.node.dht.memory import DHT_FILE, DhtMemory
-from kukuri_sidecar.node.identity_rotation import rotate_identity
-from kukuri_sidecar.node.node import Node
-from kukuri_sidecar.node.persistence.memory import (
+from kukuri_sidecar.node.storage import identity
+from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
+from kukuri_sidecar.node.storage.profile import LOCK_FILE, Profile
+from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.remembered import RememberedTopic
+from kukuri_sidecar.proto.dht.saved import SavedNode
+from kukuri_sidecar.proto.score import Fault
+from kukuri_sidecar.rooms.persistence.memory import (
     BANS_FILE,
     OPINIONS_FILE,
     PEERS_FILE,
@@ -35,15 +43,7 @@ from kukuri_sidecar.node.persistence.memory import (
     RememberedPeer,
     RememberedRecord,
 )
-from kukuri_sidecar.node.persistence.persistence import Autosave
-from kukuri_sidecar.node.startup import NodeOptions
-from kukuri_sidecar.node.storage import identity
-from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
-from kukuri_sidecar.node.storage.profile import LOCK_FILE, Profile
-from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.remembered import RememberedTopic
-from kukuri_sidecar.proto.dht.saved import SavedNode
-from kukuri_sidecar.proto.score import Fault
+from kukuri_sidecar.rooms.persistence.persistence import Autosave
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId

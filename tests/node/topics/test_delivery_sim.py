@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from kukuri_sidecar.node.history.topic_history import TopicHistory
+from kukuri_sidecar.rooms.history.topic_history import TopicHistory
 from sim.delivery import simulate
 from sim.delivery_plan import START_S, Plan, Talk
 from sim.delivery_run import Run

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import anyio
 import pytest
 
-from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.node.topics.inviting import accept, invite_to_group
+from kukuri_sidecar.rooms.groups.service import Groups
 from kukuri_sidecar.rpc.methods import contract
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.keys import SecretKey

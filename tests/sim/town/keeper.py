@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 from io import BytesIO
 from types import SimpleNamespace
 
-from kukuri_sidecar.node.servers.enrolled import Terms
-from kukuri_sidecar.node.servers.keeper import Keeper, check_overrides, named
+from kukuri_sidecar.assembly.servers.enrolled import Terms
+from kukuri_sidecar.assembly.servers.keeper import Keeper, check_overrides, named
 from kukuri_sidecar.serve import _follow_changes, _say
 from kukuri_sidecar.terminal.keeper_authors import GivenAuthors
 from kukuri_sidecar.terminal.keeper_options import DEFAULTS

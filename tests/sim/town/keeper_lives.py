@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from unittest.mock import patch
 
 from e2e.groups import bring, put, say
-from kukuri_sidecar.node.servers.enrolled import Enrolled
+from kukuri_sidecar.assembly.servers.enrolled import Enrolled
 from kukuri_sidecar.wire.enrolment import Step, decode_request
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve

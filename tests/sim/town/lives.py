@@ -17,7 +17,7 @@ from traceback import format_exc
 
 from kits.account_kit import get, members, standings, start_with_own_key
 from kukuri_sidecar.errors import SidecarError
-from kukuri_sidecar.node.backup.restoring import restore
+from kukuri_sidecar.rooms.backup.restoring import restore
 from sim.town import expectations as expect
 from sim.town.defaults import Defaults
 from sim.town.departures import Departures

@@ -10,7 +10,7 @@ from itertools import combinations
 import pytest
 
 from kukuri_sidecar.errors import LimitReached
-from kukuri_sidecar.node.backup.restoring import restore
+from kukuri_sidecar.rooms.backup.restoring import restore
 from sim.town import moderation_checks as checks
 from sim.town.moderated_group import PAUSES_S, WRITES, ModeratedGroup
 from sim.town.system import OURS
@@ -21,7 +21,7 @@ SMALL = {
     "proto.group.holding.MAX_APPLICATIONS": PLACES,
     "proto.group.exchange.MAX_KNOCKS": PLACES,
     "proto.group.declining.MAX_DECLINE_BYTES": 3_000,  # two records
-    "node.groups.hiding.STEP_ROWS": 1,  # So a kill can come in the middle of a sweep.
+    "rooms.groups.hiding.STEP_ROWS": 1,  # So a kill can come in the middle of a sweep.
 }
 CLOCKS_S = (-7_200, -90, 0, 45)
 EVENTS = ("decide_apart", "rule_apart", "hide", "leave_and_return", "flood")
@@ -366,5 +366,5 @@ def tell(seed, extras=0, release=None, events=EVENTS):
     with pytest.MonkeyPatch.context() as patch:
         for name, value in SMALL.items():
             for program in filter(None, (OURS, release)):
-                patch.setattr(f"{program.package}.{name}", value)
+                patch.setattr(program.path(name), value)
         return run(story, seed)

@@ -8,8 +8,8 @@ from unittest.mock import patch
 from e2e.groups import invite, say, texts
 from e2e.kept_files import fetch, kept, share
 from kits.operator_kit import copy_of, lose_table, unwritable
-from kukuri_sidecar.node.groups.warnings import KEEPERS_FILES
-from kukuri_sidecar.node.servers import enrolled, expiry
+from kukuri_sidecar.assembly.servers import enrolled, expiry
+from kukuri_sidecar.rooms.groups.warnings import KEEPERS_FILES
 from peers.sidecar import RpcError
 from sim.town.keeper import serve
 from sim.town.keeper_lives import PAUSES_S, Life, User, first_complaints

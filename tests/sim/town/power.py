@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 from unittest.mock import patch
 
-from kukuri_sidecar.node.room_files.constants import INDEX_FILE, SEALED_FOLDER
+from kukuri_sidecar.rooms.room_files.constants import INDEX_FILE, SEALED_FOLDER
 
 STORES = ("blobs", SEALED_FOLDER)
 

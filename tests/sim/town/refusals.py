@@ -14,8 +14,8 @@ from typing import NamedTuple
 from unittest.mock import patch
 
 from kits.public_kit import FOREVER, TOPIC, author, count, posts, put_history
-from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.exchange import HistoryMessage
+from kukuri_sidecar.rooms.history.topic_history import TopicHistory
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import encode_reconcile

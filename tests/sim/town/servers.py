@@ -7,9 +7,9 @@ from http import HTTPStatus
 
 import anyio
 
+from kukuri_sidecar.assembly.servers.record_server.relay import PkarrRelay
+from kukuri_sidecar.assembly.servers.record_server.store import PacketStore
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest
-from kukuri_sidecar.node.servers.record_server.relay import PkarrRelay
-from kukuri_sidecar.node.servers.record_server.store import PacketStore
 from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.proto.relay.server import RelayTable, SendToClient
 from kukuri_sidecar.wire import bencode

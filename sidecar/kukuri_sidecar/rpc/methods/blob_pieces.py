@@ -110,8 +110,8 @@ async def blob_read(call: Call, params: BlobReadParams) -> BlobReadResult:
     """
     from anyio import to_thread
 
-    from kukuri_sidecar.node.blobs.files import Source, typed_errors
-    from kukuri_sidecar.node.blobs.private_files import open_plain
+    from kukuri_sidecar.rooms.blobs.files import Source, typed_errors
+    from kukuri_sidecar.rooms.blobs.private_files import open_plain
 
     blob_hash, store = read_hash(params.hash), await call.server.node.blobs.transfers.loaded()
     if not store.audiences_of(blob_hash):

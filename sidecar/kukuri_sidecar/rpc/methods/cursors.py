@@ -14,8 +14,8 @@ from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.timeline.position import Position
     from kukuri_sidecar.node.topics.topic import Topic
+    from kukuri_sidecar.rooms.history.timeline.position import Position
 
 
 class FollowParams(FilterParams, kw_only=True):
@@ -33,7 +33,7 @@ class FollowParams(FilterParams, kw_only=True):
 
     def position(self) -> Position | None:
         """Return ``after``, parsed. Raises InvalidParams."""
-        from kukuri_sidecar.node.history.timeline.position import Position
+        from kukuri_sidecar.rooms.history.timeline.position import Position
 
         try:
             return None if self.after is None else Position.parse(self.after)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta
 
+from kukuri_sidecar.assembly.insight.privacy import describe
 from kukuri_sidecar.common_types import (
     MAX_TIMEOUT_MS,
     EndpointIdHex,
@@ -20,7 +21,6 @@ from kukuri_sidecar.common_types import (
     TopicIdHex,
 )
 from kukuri_sidecar.errors import NoAddresses, Offline
-from kukuri_sidecar.node.insight.privacy import describe
 from kukuri_sidecar.proto.patience import Fixed
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, literal, read_endpoint_id

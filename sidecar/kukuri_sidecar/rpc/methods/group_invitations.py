@@ -23,9 +23,9 @@ from kukuri_sidecar.rpc.methods.values import literal, page_of, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.groups.membership import Membership
     from kukuri_sidecar.proto.group.group import Group
     from kukuri_sidecar.proto.group.log import Grant
+    from kukuri_sidecar.rooms.groups.membership import Membership
     from kukuri_sidecar.wire.group_log import Invite
 
 UNHEARD = Note("withdrawal_unheard", "no member is online: the others still honour it for now")

@@ -73,7 +73,7 @@ def group_send_private(
 
     The call acts like `topic.publish` with `if_isolated: queue` and `if_busy: wait`.
     """
-    from kukuri_sidecar.node.groups.private import send_private
+    from kukuri_sidecar.rooms.groups.private import send_private
 
     node, topic_id = call.server.node, read_topic_id(params.topic_id, "topic_id")
     person = bytes(read_topic_id(params.person, "person"))

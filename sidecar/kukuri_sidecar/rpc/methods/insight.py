@@ -161,7 +161,7 @@ async def diagnostics_run(call: Call, params: DiagnosticsRunParams) -> Diagnosti
     configuration or the application. They send at most about 150 small packets. Each check also emits a
     `diagnostics.result` event as soon as it finishes. A node that is switched offline fails with `offline`.
     """
-    from kukuri_sidecar.node.diagnostics.examination import examine
+    from kukuri_sidecar.assembly.diagnostics.examination import examine
 
     asked_by = call.request_id
     async with diagnostic_slots:

@@ -7,10 +7,10 @@ from typing import Annotated, Literal
 from msgspec import Meta
 from msgspec.structs import asdict
 
+from kukuri_sidecar.assembly.identity_rotation import find_key, require_own_key
 from kukuri_sidecar.common_types import EndpointIdHex, Params, Result
 from kukuri_sidecar.errors import EnvLocked, HostIdentity, ModeMismatch, StorageError
 from kukuri_sidecar.events import NodeStatus
-from kukuri_sidecar.node.identity_rotation import find_key, require_own_key
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.registry import rpc
 

@@ -113,11 +113,11 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
 
     node, topic_id = call.server.node, read_topic_id(params.topic_id, "topic_id")
     topic = node.topics.require(topic_id)
-    await anyio.to_thread.run_sync(import_module, "kukuri_sidecar.node.diagnostics.topic_diagnosis")
-    from kukuri_sidecar.node.diagnostics.topic_advice import finding
-    from kukuri_sidecar.node.diagnostics.topic_data import file_findings
-    from kukuri_sidecar.node.diagnostics.topic_diagnosis import TopicDiagnosis
-    from kukuri_sidecar.node.diagnostics.topic_meeting import searches_of
+    await anyio.to_thread.run_sync(import_module, "kukuri_sidecar.assembly.diagnostics.topic_diagnosis")
+    from kukuri_sidecar.assembly.diagnostics.topic_advice import finding
+    from kukuri_sidecar.assembly.diagnostics.topic_data import file_findings
+    from kukuri_sidecar.assembly.diagnostics.topic_diagnosis import TopicDiagnosis
+    from kukuri_sidecar.assembly.diagnostics.topic_meeting import searches_of
     from kukuri_sidecar.node.topics.comparison import Comparison
 
     async with diagnostic_slots:

@@ -1,0 +1,1 @@
+"""What is built on topics: history, state, groups, accounts, files, streams, requests and backups."""

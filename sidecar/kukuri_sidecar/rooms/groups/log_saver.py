@@ -1,0 +1,146 @@
+"""Keeps a group's log on the disk.
+
+Invariants:
+
+- The first ``saved`` records are on the disk itself, and only those may be sent to a peer. Otherwise a kill
+  would leave others with records of this device that it does not know.
+- At most one write of records is under way, so they reach the file in the log's order.
+- A released saver begins no write.
+
+It is *idle*, *saving* from ``save`` until the storage thread reports, or *pausing* after a failed write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from math import inf
+from typing import NamedTuple
+
+import anyio
+
+from kukuri_sidecar.errors import DecodeError, SidecarError, StorageError
+from kukuri_sidecar.net.bell import Bell
+from kukuri_sidecar.node.storage.trouble import Trouble
+from kukuri_sidecar.node.storage.writer import Writer
+from kukuri_sidecar.proto.group.access import GroupAccess
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.log import Entry, Log
+from kukuri_sidecar.rooms.groups.log_file import NOTE, RECEIPT, SWEPT, LogFile
+from kukuri_sidecar.wire.group_log import encode_record
+
+PAUSE_S = 2.5  # After a failed write, ``save`` does nothing for this long.
+
+
+class LogSaver:
+    """Calls ``ended`` after each write of records. Without a ``file``, records count as saved at once."""
+
+    def __init__(self, log: Log, file: LogFile | None, writer: Writer, ended: Callable[[], None]) -> None:
+        self.saved = len(log.entries)
+        self.is_saving = False
+        self.trouble: Trouble | None = None  # Why the last write has failed.
+        self._log, self._file, self._writer, self._ended = log, file, writer, ended
+        self._paused_until, self._is_released = -inf, False
+        self._write_ended = Bell()
+
+    @property
+    def has_all(self) -> bool:
+        """Whether the disk has all records."""
+        return self.saved == len(self._log.entries)
+
+    def save(self, now: float) -> None:
+        """Begin to write the new records, if the saver is idle."""
+        entries = self._log.entries
+        if self._file is None:
+            self.saved = len(entries)
+        elif not (self.has_all or self.is_saving or self._is_released) and now >= self._paused_until:
+            fresh, self.is_saving = [encode_record(entry.record) for entry in entries[self.saved :]], True
+            self._writer.submit(partial(self._file.append, fresh), partial(self._appended, len(entries)))
+
+    def end_pause(self) -> None:
+        """Let the next ``save`` try a failing disk again."""
+        self._paused_until = -inf
+
+    async def wait(self, *, may_cancel: bool) -> None:
+        """Wait until the records that there are now are on the disk, or that has failed."""
+        size = len(self._log.entries)
+        while self.is_saving and self.saved < size:
+            await (self._write_ended.next() if may_cancel else self._writer.drained())
+
+    def save_receipts(self, receipts: Sequence[tuple[bytes, Entry]]) -> None:
+        """Note that these devices hold these records."""
+        if receipts and self._file and not self._is_released:
+            contents = [RECEIPT + peer + entry.id for peer, entry in receipts]
+            self._writer.submit(partial(self._file.append, contents))
+
+    def save_sweep(self, size: int) -> None:
+        """Note that the history has followed the first ``size`` records, if the file ends with them."""
+        if self._log.unknown_signers:  # The file may have retractions that only a later version reads.
+            return
+        if self._file and size == self.saved and not self.is_saving:
+            self._writer.submit(partial(self._file.append, [SWEPT]))
+
+    def release(self) -> None:
+        """Write nothing further."""
+        self._is_released = True
+
+    def _appended(self, size: int, trouble: Trouble | Exception | None) -> None:
+        if isinstance(trouble, Exception):
+            raise trouble
+        self.is_saving, self.trouble = False, trouble
+        self._write_ended.ring()
+        if trouble:
+            self._paused_until = anyio.current_time() + PAUSE_S
+        else:
+            self.saved = size
+        if not self._is_released:
+            self._ended()
+
+
+class SavedAccess(GroupAccess):
+    """Nobody can read what is sealed under an epoch that is not on our disk, as that is not sent."""
+
+    def __init__(self, group: Group, saver: LogSaver) -> None:
+        super().__init__(group)
+        self._saver = saver
+
+    def awaits_disk(self) -> bool:
+        """Return whether the epoch to write under is on its way to the disk."""
+        group, saver = self._group, self._saver
+        with suppress(SidecarError):  # ``require_writer`` raises it.
+            return (
+                group.can_write and group.log.by_id[group.epoch()].index >= saver.saved and not saver.trouble
+            )
+        return False
+
+    def require_writer(self) -> None:
+        """Also raise StorageError while the log cannot be saved."""
+        super().require_writer()
+        if trouble := self._saver.trouble:
+            raise StorageError(f"the group's log is not saved, as {trouble}", operation="write")
+
+
+class Extras(NamedTuple):
+    """What a log's file holds besides the records."""
+
+    swept: int  # The history has followed so many records.
+    notes: list[bytes]
+    receipts: list[bytes]
+
+
+def read_log(group: Group, file: LogFile | None, founded: Sequence[bytes]) -> Extras:
+    """Fill the log from its file, or without one from ``founded``. It blocks."""
+    swept, notes, receipts = 0, [], []
+    for content in file.read() if file else founded:
+        if content == SWEPT:
+            swept = len(group.log.entries)
+        elif content.startswith(RECEIPT):
+            receipts.append(content[len(RECEIPT) :])
+        elif content.startswith(NOTE):
+            notes.append(content[len(NOTE) :])
+        else:
+            with suppress(DecodeError):
+                group.log.add(content, is_trusted=True)
+    _ = group.roster
+    return Extras(swept, notes, receipts)

@@ -1,0 +1,184 @@
+"""Holds a spare copy of a file for a member who asks (docs/reference/files.md#spare-copies).
+
+- ``held`` is answered only for a copy that would survive a power cut, and never during a leave.
+- A copy that its room names never gives way to another, because its author relies on it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from math import inf
+from typing import TYPE_CHECKING
+
+import anyio
+from anyio import to_thread
+from anyio.abc import TaskGroup
+
+from kukuri_sidecar.bounded_map import BoundedMap
+from kukuri_sidecar.errors import BlobCorrupt, DiskFull, LimitReached, SidecarError
+from kukuri_sidecar.rooms.blobs.records import Held, Use
+from kukuri_sidecar.rooms.blobs.wanted import Wanted
+from kukuri_sidecar.rooms.room_files.questions import STALL_S
+from kukuri_sidecar.rooms.room_files.shelves import Site
+from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
+from kukuri_sidecar.wire.room_files import Status
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.topics.topic import Topic
+
+MAX_SPARES = 5_000  # Their records stay in memory.
+MAX_JOBS, MAX_JOBS_PER_PEER = 32, 8
+WAIT_S = 1.0  # An answer waits this long for its job, so that small files need no polling.
+FAILED_S = 10.0  # After a failure, the asker is sent on to the next member for this long.
+DAY_S = 86_400.0
+
+
+def wanted_from(peer: EndpointId, topic: Topic, name: bytes, max_bytes: int, timeout_s: float) -> Wanted:
+    """Return the wish for a spare copy, of which only this peer may hear."""
+    return Wanted(
+        hash=BlobHash(name[:ID_BYTES]),
+        ticket_peer=None,
+        peers=[PeerHint(peer)],
+        asks="only peers",
+        topic_id=topic.topic_id,
+        target=None,
+        overwrite=False,
+        max_bytes=max_bytes,
+        timeout_s=timeout_s,
+        request_id=None,
+        is_cache=True,
+        is_spare=True,
+        is_collection=bool(name[ID_BYTES]),
+    )
+
+
+class _Job:
+    """Checks or fetches one file, and flushes it."""
+
+    def __init__(self, topic: Topic, peer: EndpointId, name: bytes) -> None:
+        self.topic, self.peer, self.name, self.hash = topic, peer, name, BlobHash(name[:ID_BYTES])
+        self.status = Status.WANTED
+        self.reserved: int | None = None  # bytes of the limit
+        self.done = anyio.Event()
+
+
+class Spares:
+    """The copies of all rooms share ``limits.spare_bytes``."""
+
+    def __init__(self, site: Site, tasks: TaskGroup) -> None:
+        self._site, self._tasks, self._transfers = site, tasks, site.blobs.transfers
+        self._jobs: dict[tuple[TopicId, bytes], _Job] = {}
+        self._failed: BoundedMap[tuple[EndpointId, bytes], tuple[float, Status]] = BoundedMap(256)
+        self._day_ends_at, self._today_bytes = -inf, 0
+        self._reserving = anyio.Lock()
+
+    async def hold(self, topic: Topic, peer: EndpointId, name: bytes, size: int | None) -> Status:
+        """Keep a file that we have. With a ``size``, fetch one that we lack if there is room."""
+        await self._transfers.loaded()
+        if (job := self._jobs.get((topic.topic_id, name))) is None:
+            job = _Job(topic, peer, name)
+            until, failure = self._failed.get((peer, name), (-inf, Status.UNKNOWN))
+            if not self._held(job):
+                if topic.keys and self._transfers.is_receiving(job.hash):
+                    return Status.WANTED  # The host or the mirror is getting it.
+                if size is None:
+                    return Status.DROPPED
+                if anyio.current_time() < until:
+                    return failure
+            if (
+                len(self._jobs) >= MAX_JOBS
+                or Counter(x.peer for x in self._jobs.values())[peer] >= MAX_JOBS_PER_PEER
+            ):
+                return Status.WANTED
+            self._jobs[topic.topic_id, name] = job
+            self._tasks.start_soon(self._run, job, size)
+        with anyio.move_on_after(WAIT_S):
+            await job.done.wait()
+        return job.status
+
+    def _held(self, job: _Job) -> Held | None:
+        """Return the record of a file that we offer in this very topic."""
+        store = self._transfers.store
+        is_same_kind = bool(job.name[ID_BYTES]) == (job.hash in store.folders.held)
+        held = store.offered(record) if is_same_kind and (record := store.record(job.hash)) else None
+        return held if held and job.topic.topic_id.hex() in held.all_topics else None
+
+    async def _run(self, job: _Job, size: int | None) -> None:
+        try:
+            is_whole = await to_thread.run_sync(self._transfers.store.is_whole, job.hash)
+            if is_whole and (held := self._held(job)):
+                is_held = await self._keep(job, held)
+            else:
+                is_held = size is not None and await self._fetch(job, size)
+            if is_held:
+                await self._transfers.flush(job.hash)
+            job.status = Status.HELD if is_held else Status.DROPPED
+        except SidecarError as exc:
+            job.status = Status.DROPPED if isinstance(exc, DiskFull | LimitReached) else Status.UNKNOWN
+            self._failed.renew((job.peer, job.name), (anyio.current_time() + FAILED_S, job.status))
+        finally:
+            del self._jobs[job.topic.topic_id, job.name]
+            job.done.set()
+
+    async def _keep(self, job: _Job, held: Held) -> bool:
+        """A member of a public topic promises nothing."""
+        topic = job.topic
+        if topic.keys is None or topic.topic_id.hex() in held.spare_in:
+            return True
+        if held.is_cache and not held.spare_in and not await self._reserve(job, held.size):
+            return False
+        if topic.is_leaving:  # Its spare copies may have been erased already.
+            return False
+        store, topic_hex = self._transfers.store, topic.topic_id.hex()
+        add_use = store.add_folder_use if job.name[ID_BYTES] else store.add_use
+        await self._transfers.thread.run(add_use, job.hash, Use(topic_hex, topic_hex, True, is_spare=True))
+        self._site.blobs.on_used()
+        return True
+
+    async def _fetch(self, job: _Job, size: int) -> bool:
+        topic, now = job.topic, anyio.current_time()
+        if now >= self._day_ends_at:
+            self._day_ends_at, self._today_bytes = now + DAY_S, 0
+        if self._today_bytes + size > topic.context.config.limits.spare_bytes // 2:
+            return False
+        self._today_bytes, cost = self._today_bytes + size, 0
+        try:
+            space, coming = await self._site.cache.space(0), sum(x.reserved or 0 for x in self._jobs.values())
+            if (
+                space.free - space.reserve < size + coming
+                or not await self._reserve(job, size)
+                or topic.is_leaving
+            ):
+                return False
+            await self._transfers.get(wanted_from(job.peer, topic, job.name, size, STALL_S))
+            cost = size
+            return True
+        except BlobCorrupt:  # What has arrived of any other download is counted when it resumes.
+            cost = size
+            raise
+        finally:
+            self._today_bytes = max(0, self._today_bytes - size + cost)
+
+    async def _reserve(self, job: _Job, size: int) -> bool:
+        """Return whether one more copy fits, for which copies in the trash give way."""
+        store, limit = self._transfers.store, job.topic.context.config.limits.spare_bytes
+        async with self._reserving:
+            others = {one.hash.hex(): one.reserved for one in self._jobs.values() if one.reserved is not None}
+            others |= {one.hash: one.size for one in list(store.unfinished.values()) if one.is_spare}
+            others.pop(job.hash.hex(), None)
+            count, used = store.spare_usage()
+            extra, excess = count + len(others) + 1 - MAX_SPARES, used + sum(others.values()) + size - limit
+            going: list[tuple[BlobHash, Held]] = []
+            for one, held in store.records() if max(extra, excess) > 0 else ():
+                is_trash = held.is_only_spare and len(held.trashed_spare_in) == len(held.spare_in)
+                if is_trash and max(extra, excess) > 0:
+                    going.append((one, held))
+                    extra, excess = extra - 1, excess - held.size
+            if max(extra, excess) > 0 or not limit:
+                return False
+            for one, held in going:
+                for topic in held.trashed_spare_in:
+                    await self._transfers.thread.run(store.remove_trashed_spare, one, topic)
+            job.reserved = size
+            return True
