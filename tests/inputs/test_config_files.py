@@ -50,7 +50,7 @@ MISTAKES = [
     ('{"_":' + "[" * 100_000 + "]" * 100_000 + "}", ": maximum recursion depth"),
     ('{"enable_doh": false}', ": enable_doh: unknown field"),
     ('{"enable_dht": "false"}', ": enable_dht: true or false expected, not the string"),
-    ('{"max_peers": 7.0}', ": max_peers: a whole number from 1 to 2048 expected, not 7.0"),
+    ('{"max_peers": 7.5}', ": max_peers: a whole number from 1 to 2048 expected, not 7.5"),
     ('{"dht": false}', ": dht: an object expected"),
     ('{"dns": {"servers": ["x"]}}', ": dns.servers[0]: an IP address and a port"),
     ('{"log": {"modules": ["net=loud"]}}', ": log.modules[0]: a string that matches"),

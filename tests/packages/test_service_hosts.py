@@ -190,7 +190,7 @@ def test_node_tells_of_a_disk_that_takes_nothing(case, tmp_path):
     assert again == first
     if case != "closed stderr":
         assert err.count(f"KukuriWarning: not everything is saved: {first}") == 1
-        assert ("KukuriWarning: node." in err) == (case != "onLog")
+        assert ("KukuriWarning: rooms." in err) == (case != "onLog")
         assert "ending:" not in err
 
 

@@ -361,7 +361,8 @@ async def test_a_second_link_replaces_one_that_locking_has_withdrawn(town):
 
 @in_town
 async def test_the_host_never_sees_the_home(town):
-    ada, laptop = await start(town, {"enable_dht": False, "limits": {"topics": 1}}), await start(town)
+    config = {"enable_dht": False, "rendezvous": {"pkarr": False}, "limits": {"topics": 1}}
+    ada, laptop = await start(town, config), await start(town)
     await ada.call("account.create")
     await link(ada, laptop)
     await group(ada, "notes")
