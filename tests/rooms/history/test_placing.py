@@ -126,7 +126,7 @@ async def test_a_post_fetched_from_far_ahead_follows_the_newest_one_held(village
     room.post(AHEAD_MS + 1, flags=FETCHED)
     room.post(AHEAD_MS, flags=FETCHED)
     now_ms = room.member.wall_ms()
-    await anyio.sleep(EXPIRY_S)
+    await anyio.sleep(EXPIRY_S + 1)  # The history's timer ends the fetch.
     room.post(YEAR_MS, flags=FETCHED)
     assert [*(await room.sort_times()).items()] == [
         (4, now_ms),
