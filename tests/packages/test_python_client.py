@@ -122,6 +122,7 @@ def test_the_page_is_right_in_its_types_and_a_slip_is_found(tmp_path: Path) -> N
         (tmp_path / name).write_text(code + "".join(f"    {slip}\n" for slip in slips), "utf-8")
         expected |= {f"{name}:{line}" for line, _ in enumerate(slips, code.count("\n") + 1)}
     check = [sys.executable, "-m", "mypy", "--strict", "--config-file=", *apps]
+    check.append("--disable-error-code=performance-limit")  # An installed package gets no such error.
     env = {**os.environ, "MYPYPATH": str(ROOT / "packages" / "python")}
     done = subprocess.run(check, cwd=tmp_path, env=env, capture_output=True, text=True)
     assert set(re.findall(r"(\S+:\d+): error", done.stdout)) == expected, done.stdout
