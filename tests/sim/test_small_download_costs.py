@@ -1,4 +1,4 @@
-"""What downloads of one group cost in flushes and memory."""
+"""Downloads of one group: what they cost in flushes and memory, and that they are verified."""
 
 import os
 from asyncio import gather
@@ -7,6 +7,7 @@ from weakref import WeakSet
 
 import pytest
 
+from kukuri_sidecar.errors import BlobCorrupt
 from kukuri_sidecar.rooms.blobs.constants import MAX_DOWNLOADS
 from kukuri_sidecar.rooms.blobs.partial import InMemory
 from kukuri_sidecar.wire.bao import GROUP_BYTES
@@ -54,3 +55,16 @@ async def test_few_are_in_memory_at_once(town):
         assert all(await gather(*(opens(ben, one) for one in files)))
     assert len(counts) >= len(files)
     assert 1 < max(counts) <= MAX_DOWNLOADS
+
+
+@pytest.mark.parametrize("has_target", [False, True])
+@in_town
+async def test_false_data_reaches_neither_the_store_nor_the_target(town, has_target):
+    ada, folder, append = await founder(town), town.new_folder(), InMemory.append
+    ben, file = await member(town, ada), await add(ada, 100)
+    target = {"path": str(folder / "thumbnail")} if has_target else {}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(InMemory, "append", lambda small, data, tree: append(small, data[::-1], tree))
+        with pytest.raises(BlobCorrupt):
+            await ben.call("blob.get", ticket=file["ticket"], **target)
+    assert [*folder.iterdir(), *ben.laptop._profile.glob(f"blobs/{file['hash']}*")] == []
