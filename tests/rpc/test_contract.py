@@ -12,6 +12,7 @@ import jsonschema
 import pytest
 
 from kukuri_sidecar.rpc.schema.document import openrpc_json
+from peers.launcher import command
 from rpc.process import Host
 from samples.schema_values import Values
 
@@ -217,6 +218,19 @@ def test_the_scenario_knows_every_method() -> None:
 
 
 def test_every_method_at_every_edge(host: Host) -> None:
+    play_scenario(host)
+
+
+@pytest.mark.e2e
+def test_the_frozen_program_runs_every_method() -> None:
+    """Methods import much on first use, so a module that the freezer has missed shows only in a call."""
+    with Host(*command(frozen=True)) as host:
+        host.result("initialize", api_version=1, ephemeral=True, config=ALONE)
+        play_scenario(host)
+        host.result("shutdown")
+
+
+def play_scenario(host: Host) -> None:
     group = None
     for method, given in SCENARIO:
         good = {name: group if value == GROUP else value for name, value in given.items()}
