@@ -96,7 +96,7 @@ def _state_before_shutdown(node: Node, secret: SecretKey) -> StartupState:
 def _with_known_peers(state: StartupState, peers: PeerPool) -> StartupState:
     """Return a copy of ``state`` that carries peer addresses, settings and bans across a key rotation."""
     book, freshness = AddressBook(), Freshness(wall_ms)
-    book.adopt(state.book)
+    book.adopt(peers.book)
     freshness.restore(state.freshness.newest().items())
     bans = held_bans(peers.reputation, wall_ms)
     opinions, authors = peers.opinions.all(), peers.authors.chosen

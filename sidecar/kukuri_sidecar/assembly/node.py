@@ -21,6 +21,7 @@ from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
 from kukuri_sidecar.node.discovery.rechecks import Rechecks
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.host import Host
+from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.bootstrap import BootstrapDialer
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.questions import OwnSide
@@ -53,7 +54,7 @@ from kukuri_sidecar.rooms.requests.requests import Requests
 from kukuri_sidecar.rooms.room_files.service import RoomFiles
 from kukuri_sidecar.rooms.shared_state.service import SharedStates
 from kukuri_sidecar.rooms.streams.service import Streams
-from kukuri_sidecar.wire.addr import EndpointAddr
+from kukuri_sidecar.wire.addr import EndpointAddr, HostPort
 from kukuri_sidecar.wire.ticket import encode_ticket
 
 HAS_SYSTEM_PROXY = sys.platform in ("win32", "darwin")
@@ -104,19 +105,15 @@ class Node:
             finder=lambda: self.discovery,
             explain=lambda error: self.udp.explain(error),
         )
-        self.peers = peers = add(
-            PeerPool(context, transport, state.book, providers, lambda: self.topics, own_side)
-        )
+        book = AddressBook(self._may_dial)
+        book.adopt(state.book)
+        self.peers = peers = add(PeerPool(context, transport, book, providers, lambda: self.topics, own_side))
         self.local: LocalEndpoint = add(LocalEndpoint(context, endpoint, dht, self.home))
         local = self.local
         self.outage: RelayOutage = add(RelayOutage(context, self.home, dht, state.relay_down_s))
         local.withholds = lambda: peers.exposure.hides and any(one.is_private for one in state.traces)
         transport.relays.may_call = peers.foreign_relays.may_call
         transport.relays.may_reach = peers.may_reach_relay
-        if state.is_server:
-            peers.book.may_dial = lambda ip, place: server_may_dial(
-                ip, place, local.addresses, context.config
-            )
         peers.on_punching.connect(add(AddressDiscovery(context, endpoint, self.home, local)).refresh)
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
         self.discovery: DiscoveryService = add(
@@ -179,6 +176,10 @@ class Node:
     def own_ticket(self) -> str:
         """Return this node's ticket, even before it knows an address."""
         return self.local.ticket("iroh", "all")[0] or encode_ticket(EndpointAddr(self.endpoint_id, (), ()))
+
+    def _may_dial(self, host: str, place: HostPort | str) -> bool:
+        is_server = self.startup.is_server
+        return not is_server or server_may_dial(host, place, self.local.addresses, self.context.config)
 
     def _proxy_changed(self) -> None:
         self._transport.check_proxies()

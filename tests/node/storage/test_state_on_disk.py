@@ -224,7 +224,7 @@ async def test_a_new_identity_keeps_the_rest_of_the_profile(folder: Path) -> Non
         assert heir.endpoint_id != node.endpoint_id
         assert heir.dht.saved()[False].nodes == known.nodes
         assert heir.dht.saved()[False].node_id != known.node_id
-        assert heir.startup.book.proven() == node.startup.book.proven() != []
+        assert heir.peers.book.proven() == node.peers.book.proven() != []
         assert heir.peers.opinions.all() == node.peers.opinions.all() != {}
         assert heir.startup.freshness.newest() == node.startup.freshness.newest() != {}
         after = contents(folder)

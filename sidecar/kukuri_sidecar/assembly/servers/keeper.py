@@ -188,7 +188,7 @@ class Keeper:
         self._labels: dict[TopicId, str] = {}  # A joined topic's line may have moved since.
         self._told: dict[TopicId, Standing] = {}
         self._refusals = Refusals(REASONS)
-        node.peers.tell_refusals(lambda setting: self._refusals.add(OF_SETTING[setting]))
+        node.peers.on_refusal.connect(lambda setting: self._refusals.add(OF_SETTING[setting]))
         node.disk.writer.serve_keeper()
         node.insight.serve_keeper()
         node.topics.parts[Place.WATCHING] = partial(_StandingWatch, tell=self._tell_standing)

@@ -27,7 +27,7 @@ class LateReports:
         self._counts: dict[tuple[str, str, str], Counter[str]] = {}
 
     def note(self, envelope: Envelope, peer: EndpointId, counts: Mapping[str, int]) -> None:
-        """Implements ``Topic.on_taken``."""
+        """Listens to ``Topic.on_taken``."""
         # What the device itself has brought was taken before it went.
         if peer != envelope.author and envelope.person and self._topic.access.has_gone(envelope.author):
             if not self._counts:

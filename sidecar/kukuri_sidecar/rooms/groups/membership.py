@@ -109,7 +109,7 @@ class Membership:
             object, ...
         ] = ()  # The records, secrets and claims that the other parts have heard of.
         group.wrote = self._wrote
-        topic.on_taken, topic.is_newcomer = LateReports(topic).note, not group.log.entries
+        topic.is_newcomer = not group.log.entries
         topic.use(self.access, self._new_gate, lambda: self.group.address_secrets())
 
     @classmethod
@@ -137,6 +137,7 @@ class Membership:
         membership._exchange.receipts.fresh.clear()
         if group.rulings.doors:
             await membership.requests.load()
+        topic.on_taken.connect(LateReports(topic).note)
         return membership
 
     # --- for the topic's part ------------------------------------------------------------------------------

@@ -106,11 +106,11 @@ class Autosave(Service):
         topics.parts[Place.SAVING] = partial(Saving, files=self.topics)
         self.keeper = Keeper(
             files,
-            partial(met_peers, state.book, peers),
+            partial(met_peers, peers.book, peers),
             partial(seen_records, state.freshness),
             partial(held_opinions, peers.opinions),
             partial(held_bans, peers.reputation, context.wall_ms),
-            partial(needed_hints, state.book, peers, topics.remembered),
+            partial(needed_hints, peers.book, peers, topics.remembered),
             lambda: outage.down_s,
         )
         topics.parts[Place.SAVING_HINTS] = partial(_SavingHints, keeper=self.keeper)

@@ -41,7 +41,7 @@ class StartupState(Struct, frozen=True, kw_only=True):
     opened: Opened
     profile: Profile | None
     files: Memory | None
-    book: AddressBook
+    book: AddressBook  # The node starts with a copy.
     freshness: Freshness
     opinions: Mapping[EndpointId, Opinion]
     authors: AuthorLists

@@ -76,7 +76,7 @@ class TopicCursors(Watcher):
         self._bursts: dict[tuple[int, int, bytes], tuple[int, Burst]] = {}
         self._opened: dict[int, tuple[Row, tuple[TopicEntryEvent, Content] | None] | None] = {}
         self._folding: Folding | None = None
-        topic.on_heard = self._heard
+        topic.on_heard.connect(self._heard)
         if history:
             self.watch(history)
 
@@ -118,7 +118,7 @@ class TopicCursors(Watcher):
 
     def close(self) -> None:
         """Stop listening."""
-        self._topic.on_heard = None
+        self._topic.on_heard.disconnect(self._heard)
         if self._history:
             self._history.watcher = None
         self._context.timer_queue.cancel(self)
