@@ -86,7 +86,6 @@ def made(code: str) -> Iterator[str]:
     """Yield the targets of every `make` command in the code."""
     for arguments in MAKE.findall(code):
         yield from TARGET.findall(QUOTED.sub("", arguments))
-        yield from (f"bench-{name}" for name in re.findall(r"\bbench NAME=([a-z-]+)", arguments))
 
 
 def exists(folder: Path, reference: str) -> bool:

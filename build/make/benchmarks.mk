@@ -15,44 +15,24 @@ bench-setup: $(CAN_TEST) ## [ARGS="--only HEAD"]: from a clone and an empty home
 	@build/need.sh node npm
 	PYTHONPATH=sidecar:tests $(PY) -m bench.first_message $(ARGS)
 
-bench-feed: $(BINARY) ## [ARGS="5000 5"]: messages a second that a Node host can publish, and another can hear
-	@node tests/bench/feed.mjs $(BINARY) $(ARGS)
-
-bench-windows: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: 20,000 stored messages into a page in Chromium, beside a frozen window and a Node host
-	@node tests/bench/frozen_window.mjs $(ARGS)
-
-bench-burst: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS="2000 5"]: how late the post after a burst shows in Chromium with reactions and reply counts, beside a plain list
-	@build/need.sh node chromium
-	@node tests/bench/burst.mjs $(ARGS)
-
 ##@ Benchmarks of messages under load
-# `make bench NAME=rpc` is another spelling of `make bench-rpc`.
-bench: $(if $(NAME),bench-$(NAME),$(CAN_TEST) $(BINARY)) ## throughput, CPU and latency beside the Rust endpoint; without ARGS also bench-signed
-	$(if $(NAME),,$(PY) tests/bench/compare.py $(ARGS))
-	@$(if $(NAME)$(ARGS),,$(MAKE) --no-print-directory bench-signed)
+bench: $(CAN_TEST) $(BINARY) ## throughput, CPU and latency beside the Rust endpoint; without ARGS also bench-signed
+	$(PY) tests/bench/compare.py $(ARGS)
+	@$(if $(ARGS),,$(MAKE) --no-print-directory bench-signed)
 
 bench-signed: $(CAN_TEST) $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--seconds 10 --only unsigned signed"]: 1,000 signed messages a second, with history and beside native Rust nodes; the highest rate (6 minutes)
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/signed.py $(ARGS)
 
-bench-stored: $(CAN_TEST) ## [ARGS="--only times"]: 1,000 messages a second into a full history: times and instructions beside the last release (7 minutes; needs valgrind)
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/stored.py $(ARGS)
-
 ##@ Benchmarks of groups and keepers
 bench-keeper: $(CAN_TEST) ## [ARGS="--users 100 --released"]: one keeper with 100 and 1,000 users: their return, memory and its stop; its restart and idle CPU beside the last release (35 minutes)
 	PYTHONPATH=sidecar:tests $(PY) -m bench.keeper $(ARGS)
 
-##@ Benchmarks of files, streams and requests
-bench-sendme: $(CAN_TEST) $(BINARY) $(SENDME) ## [ARGS="--only 1GB 1000 10000 --turns 1"]: send and receive beside sendme (root; 4 minutes)
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/sendme.py $(ARGS)
-
+##@ Benchmarks of relays, files and streams
 bench-relay-outage: $(CAN_TEST) ## [ARGS="--only dies hangs-without-discovery --relays serve-relay"]: a chat's pause when its relay fails, beside the last release (3 minutes; needs cargo)
 	@build/need.sh cargo
 	@tests/peers/build_rust_peers.sh
 	PYTHONPATH=sidecar:tests $(PY) -m bench.relay_outage $(ARGS)
-
-relay-crowd: $(CAN_TEST) ## what 50 users ask of the servers when their relay fails, on a virtual clock, beside the last release
-	PYTHONPATH=sidecar:tests $(PY) -m sim.town.relay_outages
 
 bench-streams: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) $(DUMBPIPE) ## [ARGS=--source]: streams beside blob.get and dumbpipe, and 100 at once (root; under a minute)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/streams.py $(ARGS)
@@ -62,13 +42,7 @@ bench-files: $(CAN_TEST) $(BINARY) ## [ARGS="--only picture large"]: files besid
 	@tests/peers/build_rust_peers.sh --release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/files.py $(ARGS)
 
-bench-requests: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--count 2000"]: a request to a member beside a peer.send, on loopback
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/asking.py $(ARGS)
-
 ##@ Benchmarks of groups and keepers
-bench-account: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--groups 50"]: linking and removing a device of an account, with friends and a keeper on the last release
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/account.py $(ARGS)
-
 bench-sixty: $(CAN_TEST) $(BUDGETED_BUILD) ## [ARGS="--sizes small --only start search --without-release"]: 60 groups after three years: start, first screen, search, backup and memory, beside the last release
 	@build/need.sh programs
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/sixty.py --binary $(BUDGETED) $(ARGS)
@@ -80,17 +54,11 @@ bench-sixty-files: $(CAN_TEST) $(BUDGETED_BUILD) ## [ARGS="--only refused"]: 60 
 bench-groups: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--devices 200 --turns 0"]: opening a group and removing a member as it grows; messages beside a private topic (4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/groups.py $(ARGS)
 
-bench-presence: $(CAN_TEST) $(BINARY) ## [ARGS="--count 50"]: member lists, their traffic, and how soon a leave and a crash show
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)
-
 ##@ Benchmarks of the program and its clients
 bench-check: $(CAN_PLOT) $(BUDGETED_BUILD) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (20 minutes; needs cargo)
 	@build/need.sh node
 	@tests/peers/build_rust_peers.sh --release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py --binary $(BUDGETED) $(ARGS)
-
-bench-peaks: $(CAN_TEST) $(BUDGETED_BUILD) ## [ARGS="--only history connected --binary FILE --release"]: only the peaks of memory of bench-check, with an https relay
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/peaks.py --binary $(BUDGETED) $(ARGS)
 
 bench-released: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 9 --only hub"]: start, memory, idle, stream and hub in turns with the last release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/beside_release.py $(ARGS)
@@ -98,28 +66,9 @@ bench-released: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 9 --only hub"]: start, m
 bench-growth: $(CAN_PLOT) $(BINARY) ## [ARGS=--accept]: what twice as many messages, topics, peers and DHT nodes cost, four times in a row
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/growth.py $(ARGS)
 
-bench-load: $(CAN_TEST) $(BINARY) ## [ARGS="--seconds 10"]: hubs at 10,000 messages a second, and more than two sidecars can take
-	$(PY) tests/bench/load.py $(ARGS)
-
-bench-idle: $(CAN_TEST) $(BINARY) ## [ARGS="--minutes 2"]: CPU, wake-ups and memory alone and with 50 peers in 10 topics (root)
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py $(ARGS)
-
 ##@ Benchmarks of history and state
-bench-disk: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only bytes slow rooms --source"]: bytes written, writes to a slow disk and in many rooms, beside the last release
-	@build/need.sh cc
-	PYTHONPATH=sidecar:tests $(PY) -m bench.disk_writes $(ARGS)
-
-bench-history: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 5"]: how soon a late joiner has 1,000 messages, and what that costs live ones (root)
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/late_joiner.py $(ARGS)
-
 bench-archive: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--tenth --only newcomer far"]: a history of a million messages: memory, pages, catching up beside Hypercore
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/archive.py $(ARGS)
-
-bench-marks: $(CAN_TEST) ## the traffic and disk writes of read marks in a simulated group with 264 past starts
-	PYTHONPATH=sidecar:tests $(PY) -m sim.mark_costs
-
-bench-timeline: $(CAN_TEST) $(BINARY) ## [ARGS="--messages 20000"]: folded pages and badges among 100,000 messages, half of them reactions
-	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/timeline.py $(ARGS)
 
 bench-hiding: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--source --messages 10000"]: hiding 50,000 messages among 100,000, and a tenth of that
 	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/hiding.py $(ARGS)
@@ -140,9 +89,6 @@ bench-state: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/
 bench-import: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--room group --only view"]: imported keys through the Node client: the first view, a newcomer beside Hyperbee
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/state_import.py $(ARGS)
 
-bench-client-state: $(CAN_TEST) $(BINARY) ## [ARGS="--seconds 5"]: state writes and watches through the Node client, beside the last release
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/client_state.py $(ARGS)
-
 bench-tables: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: CPU time to load rows into TinyBase, and for one change, beside the last release
 	@release=$$(PYTHONPATH=tests $(PY) -m peers.released --frozen) && eval "node tests/bench/tables.mjs $$release $(ARGS)"
 
@@ -151,28 +97,12 @@ tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/pac
 	@touch $@
 
 ##@ Benchmarks of messages under load
-bench-many: $(CAN_TEST) $(BINARY) ## [ARGS="--count 50 --rate 10"]: delivery times among sidecars that are 15 ms apart (root)
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/many.py $(ARGS)
-
 soak: $(CAN_TEST) $(if $(SHIPPED),dist/$(OWN_PLATFORM)/start,$(BINARY)) ## [MINUTES=60] [RATE=1000] [SHIPPED=1] [ARGS="--talkers 2"]: memory of a sidecar with 50 peers, some of which keep talking (root)
 	@build/need.sh cargo
 	@tests/peers/build_rust_peers.sh --release
 	@$(if $(SHIPPED),KUKURI_SIDECAR_BIN="$(CURDIR)/$(SHIPPED_BINARY)") KUKURI_RUST_PEER="$(CARGO_TARGET_DIR)/release/iroh-peer" PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py --minutes $(or $(MINUTES),60) --rate $(or $(RATE),1000) $(ARGS)
 
-bench-loss: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 5"]: 1,000 messages a second over lines that lose packets, beside native Rust nodes (root)
-	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/lossy.py $(ARGS)
-
 ##@ Emulated networks
-bench-dial: $(CAN_TEST) $(BINARY) ## [ARGS="--all --count 200"]: how long a connection takes, by delay, loss and stale addresses (root)
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/dial.py $(ARGS)
-
-bench-discovery: $(CAN_TEST) $(BINARY) ## [ARGS="--runs 30 --only dht all"]: from exec to the first peer, by each source and with some of them dead (root)
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/discovery.py $(ARGS)
-
-bench-local: $(CAN_TEST) $(BINARY) ## [ARGS="--runs 30"]: how soon two machines on one network meet, and what being alone costs (root)
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/local.py $(ARGS)
-
 day: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only meeting --source"]: a laptop's day beside the last release: bytes at the router, the time to meet again, bad lines (root)
 	PYTHONPATH=sidecar:tests $(PY) -m bench.day $(ARGS)
 

@@ -26,13 +26,6 @@ loss: $(CAN_TEST) ## [ARGS="--seeds 3"]: delivery times over lossy paths and sha
 sweep: $(CAN_TEST) ## [ARGS="--first 0 --lines 60 -v"]: a transfer beside a chat on random lines, beside the last release and Cubic
 	PYTHONPATH=sidecar:tests $(PY) -m sim.sweep $(ARGS)
 
-MEET := 500 or merge or only_who_knows_the_secret or another_secret
-meet: $(CAN_TEST) $(BINARY) ## strangers of the frozen binary, and of the Rust crate, meet by a topic's name among 500 DHT nodes
-	@build/need.sh cargo
-	tests/peers/build_rust_peers.sh
-	KUKURI_SIDECAR_BIN="$(CURDIR)/$(BINARY)" $(PY) -m pytest -s -m "slow or not slow" -k "$(MEET)" \
-		tests/interop/test_rendezvous.py tests/interop/test_tracker.py
-
 nat: $(CAN_TEST) ## [ARGS="--only home cone --parts names"]: who meets whom through which routers, by name and by id, sidecars and iroh's own nodes (root)
 	@build/need.sh cargo
 	tests/peers/build_rust_peers.sh
@@ -43,17 +36,9 @@ networks: $(CAN_TEST) .cache/debian/.ready ## meeting by name between five kinds
 	tests/peers/build_rust_peers.sh
 	$(PY) -m pytest -q -s -m "slow or not slow" tests/lab/test_networks.py tests/node/rendezvous/test_pkarr_cost.py $(ARGS)
 
-nat-iroh: $(CAN_TEST) .cache/debian/.ready ## direct paths between a sidecar and a plain iroh node, also with lost packets (root)
-	@build/need.sh cargo
-	tests/peers/build_rust_peers.sh
-	PYTHONPATH=sidecar:tests $(PY) tests/bench/nat_iroh.py $(ARGS)
-
 ##@ Faults and attacks
 faults: $(CAN_TEST) ## break one thing after the other in a lab: does `doctor` name it first? (root)
 	$(PY) -m pytest -s -m slow tests/e2e/test_diagnostics.py
-
-mistakes: $(CAN_TEST) ## make the usual mistakes with rooms: does the first finding name each?
-	$(PY) -m pytest -s -m "" tests/e2e/test_mistakes.py
 
 adversary: $(CAN_TEST) $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks on a sidecar and on a Rust node, and what honest peers notice (root)
 	@build/need.sh cargo
@@ -63,9 +48,6 @@ adversary: $(CAN_TEST) $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks 
 fuzz: $(CAN_TEST) .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=100000000] [BLIND=1]: any bytes into every parser, state machine and server; adds to .cache/fuzz/figures.md
 	@$(PY) -m pip install --quiet --disable-pip-version-check --require-hashes -r tests/fuzz/requirements.lock
 	@PYTHONPATH=sidecar:tests $(PY) -m fuzz.report $(if $(BLIND),--blind,--keep) --seconds $(or $(SECONDS),120) $(if $(CASES),--until $(CASES)) $(if $(ONLY),--only $(ONLY))
-
-thin: $(CAN_TEST) ## more messages than a line carries, which becomes thin and wide again: what waits, what does not? (root)
-	$(PY) -m pytest -s -m slow tests/e2e/test_bandwidth.py
 
 orphans: $(CAN_TEST) $(or $(PLATFORMS:%=dist/%/start),$(BINARY) $(ONE_FILE)) ## [COUNT=1000] [PLATFORMS="linux-64 win-64"]: kill sidecars and their hosts in every way: how soon are they gone?
 	@$(if $(filter-out dist/win-64/%,$^),$(PY) tests/peers/orphans.py $(or $(COUNT),1000) $(filter-out dist/win-64/%,$^))
@@ -113,9 +95,6 @@ worst-line: $(CAN_TEST) ## [ARGS="--seeds 20"]: how long does a first meeting ta
 
 sim-crowd: $(CAN_TEST) ## [NODES="100 1000 10000"] [ARGS="--seed 7"]: a signed topic with churn in which a fifth of the members write: losses, bytes, memory
 	PYTHONPATH=sidecar:tests $(PY) -m sim.crowd $(if $(NODES),--nodes $(NODES)) $(ARGS)
-
-sim-pool: $(CAN_TEST) ## [SEEDS=20]: 40 rooms of six different people: how soon has each a neighbour, and does it keep them?
-	PYTHONPATH=sidecar:tests $(PY) -m sim.many_rooms --seeds $(or $(SEEDS),20)
 
 sim-presence: $(CAN_TEST) ## [NODES="50 1000"]: member lists and bytes per node as a topic grows
 	PYTHONPATH=sidecar:tests $(PY) -m sim.presence $(if $(NODES),--nodes $(NODES))

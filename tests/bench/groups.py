@@ -14,9 +14,8 @@ from contextlib import closing
 from pathlib import Path
 from random import SystemRandom
 
-from asking import CONFIG
 from compare import machine
-from host import Host, Program, peak_rss_mb, request
+from host import LOCAL, Host, Program, peak_rss_mb, request
 from rows import median
 from signed import LATE_S, MESSAGE_BYTES, PROFILES, RATE
 from talk import HERE, SidecarPair, answered, exchange
@@ -33,6 +32,9 @@ from kukuri_sidecar.wire.group_log import encode_record
 from kukuri_sidecar.wire.keys import SecretKey
 from peers.sidecar import command
 
+# The default limits on rates would be measured in place of the calls.
+LIMITS = {"publish_per_s": 100_000, "messages_per_s_per_peer": 1_000_000, "bytes_per_s_per_peer": 1 << 30}
+CONFIG = {**LOCAL, "enable_dht": False, "limits": LIMITS}
 MOST_S, MOST_MB, MOST_CPU_RATIO = 1.0, 100, 1.2
 REMOVALS = 5
 

@@ -1,10 +1,9 @@
-"""Cost of a long-running sidecar: CPU, wake-ups and memory, idle or under load. Needs root, Linux.
+"""Cost of a long-running sidecar: CPU, wake-ups and memory under load. Needs root, Linux.
 
-    make bench-idle [ARGS="--peers 50 --topics 10 --minutes 2"]
     make soak MINUTES=60 [RATE=1000] [SHIPPED=1]
 
 The frozen binary has every discovery source enabled, each with a server that answers. Its peers are nodes of
-the same code in one other process, each with its own address. Under load, Rust nodes replace some of them: in
+the same code in one other process, each with its own address. Rust nodes replace some of them: in
 a separate topic they publish RATE messages of 256 B a second together.
 """
 
@@ -23,8 +22,7 @@ from typing import NamedTuple
 
 import anyio
 from host import cpu_seconds
-from local import wake_ups
-from rows import Row, median
+from rows import Row
 
 from peers.lan import Machine, lan
 from peers.peer import RustPeer, rust_peer
@@ -151,6 +149,16 @@ def growth_per_hour(sizes: Sequence[Size]) -> float:
     return 3600 * sum((one.at_s - mean_at) * one.own for one in sizes) / spread if spread else 0.0
 
 
+def wake_ups(pid: int) -> int:
+    """Return how often the process went to sleep, which is the number of its wake-ups."""
+    total = 0
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        for line in (task / "status").read_text().splitlines():
+            if line.startswith("voluntary_ctxt_switches"):
+                total += int(line.split()[1])
+    return total
+
+
 async def watch(host: Sidecar, seconds: float, every_s: float) -> tuple[float, float, list[Size]]:
     """Return the CPU use in % of a core, the wake-ups a second, and the sampled sizes."""
     pid = host.process.pid
@@ -174,44 +182,32 @@ async def measure(options: argparse.Namespace) -> None:
             there.ip("addr", "add", f"{address(number)}/24", "dev", "eth0")
         async with AsyncExitStack() as stack:
             config = await discovery(stack, there, Path(folder, "records"))
-            if not options.rate:
-                async with node(config=config, prefix=here.prefix, frozen=True) as alone:
-                    await anyio.sleep(SETTLE_S)
-                    cpu, woken, sizes = await watch(alone, 60 * options.minutes, SAMPLE_S)
-                    print(Row("alone: % of a core", f"{cpu:.2f}", "<= 0.3", cpu <= 0.3))
-                    print(Row("alone: wake-ups a second, RSS", f"{woken:.1f}, {sizes[-1].rss:.1f} MiB"))
-            loud = await talkers(stack, there, options) if options.rate else []
+            loud = await talkers(stack, there, options)
             contacts = await idle_crowd(stack, there, options.peers - len(loud), options.topics)
             host = await stack.enter_async_context(node(config=config, prefix=here.prefix, frozen=True))
             for number in range(options.topics):
                 await host.join(topic_id(number), *contacts[number :: options.topics])
             for contact in contacts:  # a topic of six does not need all pairs connected
                 await host.call("peer.connect", peer=contact)
-            if loud:
-                await host.join(topic_id(options.topics), *(one.address for one in loud))
+            await host.join(topic_id(options.topics), *(one.address for one in loud))
             await anyio.sleep(SETTLE_S)
             for number, talker in enumerate(loud):
                 words = {"size": MESSAGE_BYTES, "seed": number, "rate_per_s": options.rate / options.talkers}
                 words |= {"topic_id": topic_id(options.topics), "count": 1 << 40}  # unlimited
                 await talker.send({"command": "publish_many", **words})
-            await anyio.sleep(SETTLE_S if options.rate else 0)
+            await anyio.sleep(SETTLE_S)
             before = await host.call("metrics.get")
             cpu, woken, sizes = await watch(host, 60 * options.minutes, SAMPLE_S)
             metrics = await host.call("metrics.get")
             connected = len((await host.call("peer.list", state="connected"))["peers"])
         print(f"{connected} peers, {options.topics} topics, load {os.getloadavg()[0]:.1f}")
         rss = [one.rss for one in sizes]
-        if options.rate:
-            grown = growth_per_hour(sizes[len(sizes) // 5 :])  # pools and caches fill during the first fifth
-            print(Row("% of a core, wake-ups a second", f"{cpu:.1f}, {woken:.0f}"))
-            print(Row("RSS peak, MiB", f"{max(rss):.1f}", "<= 75", max(rss) <= 75))
-            print(Row("growth, MiB/h", f"{grown:.2f} over {options.minutes:g} min", "<= 1", grown <= 1))
-            heard = metrics["gossip"]["received"] - before["gossip"]["received"]
-            print(Row("messages heard a second", f"{heard / (60 * options.minutes):.0f}"))
-        else:
-            print(Row("idle: % of a core", f"{cpu:.2f}", "<= 1", cpu <= 1))
-            print(Row("idle: wake-ups a second", f"{woken:.1f}", "<= 30", woken <= 30))
-            print(Row("idle: RSS, MiB", f"{median(rss):.1f}", "<= 50", median(rss) <= 50))
+        grown = growth_per_hour(sizes[len(sizes) // 5 :])  # pools and caches fill during the first fifth
+        print(Row("% of a core, wake-ups a second", f"{cpu:.1f}, {woken:.0f}"))
+        print(Row("RSS peak, MiB", f"{max(rss):.1f}", "<= 75", max(rss) <= 75))
+        print(Row("growth, MiB/h", f"{grown:.2f} over {options.minutes:g} min", "<= 1", grown <= 1))
+        heard = metrics["gossip"]["received"] - before["gossip"]["received"]
+        print(Row("messages heard a second", f"{heard / (60 * options.minutes):.0f}"))
 
 
 def main() -> None:
@@ -220,7 +216,7 @@ def main() -> None:
     parser.add_argument("--peers", type=int, default=50)
     parser.add_argument("--topics", type=int, default=10)
     parser.add_argument("--minutes", type=float, default=1.0)
-    parser.add_argument("--rate", type=float, default=0.0, help="messages a second of all peers together")
+    parser.add_argument("--rate", type=float, default=1000.0, help="messages a second of all peers together")
     parser.add_argument("--talkers", type=int, default=5, help="as many neighbours as a topic has")
     options = parser.parse_args()
     if options.crowd:

@@ -40,7 +40,6 @@ def repository(root: Path, name: str = PAGE, text: str = "") -> Path:
         (PAGE, "[text](#gone)", "dead link #gone"),
         (PAGE, "`make gone`", "unknown command make gone"),
         (PAGE, "`make test\ngone`", "unknown command make gone"),
-        (PAGE, "`make bench NAME=gone`", "unknown command make bench-gone"),
         (PAGE, "```sh\nmake test\nmake gone  # why\n```", "unknown command make gone"),
         (PAGE, "  ~~~\n  cd x && A=1 make -j2 gone\n  ~~~", "unknown command make gone"),
     ],
@@ -55,7 +54,7 @@ def test_a_dead_reference_fails(
 def test_live_references_pass(tmp_path: Path) -> None:
     text = (
         f"# Top\n[a]({GUIDE}#wire-format) [b](#top) [c](https://example.org/{GONE}) {GUIDE} .cache/{GONE}\n"
-        'We make things: `make`, `make bench NAME=rpc`.\n```sh\nmake test ARGS="a b c"  # make sure\n```\n'
+        'We make things: `make`.\n```sh\nmake test ARGS="a b c"  # make sure\n```\n'
     )
     assert check_docs.main(repository(tmp_path, PAGE, text)) == 0
 

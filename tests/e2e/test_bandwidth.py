@@ -101,7 +101,7 @@ async def test_a_join_overtakes_messages_on_a_thin_line() -> None:
 
 @pytest.mark.slow
 async def test_the_line_becomes_thin_and_wide_again() -> None:
-    """Prints the figures: `make thin`."""
+    """Prints the figures."""
     topic, bulk = new_topic(), new_topic()
     with lab(delay_s=0.02) as net:
         async with (

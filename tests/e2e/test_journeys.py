@@ -1,7 +1,6 @@
 """User journeys over real links: real processes in network namespaces.
 
-The limits there hold on a quiet machine, and `make bench-dial` prints the times; here each step only has to
-come, within a limit that a busy machine keeps too.
+Each step only has to come, within a limit that a busy machine keeps too.
 """
 
 from __future__ import annotations

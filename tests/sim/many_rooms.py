@@ -1,14 +1,6 @@
-"""One node in many rooms of different people, on the production pool and the virtual clock.
-
-make sim-pool SEEDS=20
-"""
-
-import argparse
-import sys
-from random import Random
+"""One node in many rooms of different people, on the production pool and the virtual clock."""
 
 import anyio
-from trio.testing import MockClock
 
 from kukuri_sidecar.events import NeighborDownEvent
 from kukuri_sidecar.node.topics.settings import JoinRequest
@@ -68,22 +60,3 @@ async def crowded_day(rng, *, rooms=40, people=6, max_peers=50, idle_s=3600.0):
         assert ada.peers.connected <= max_peers
         tasks.cancel_scope.cancel()
     return met_s, (losses(ada) - before) * 60 / idle_s
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seeds", type=int, default=20)
-    missed = 0
-    for seed in range(parser.parse_args().seeds):
-        options = {"clock": MockClock(autojump_threshold=0)}
-        met_s, lost = anyio.run(crowded_day, Random(seed), backend="trio", backend_options=options)
-        print(
-            f"seed {seed}: every room has a neighbour after {met_s:.1f} s; {lost:.2f} lost a minute",
-            flush=True,
-        )
-        missed += met_s > MEET_S or lost > 1
-    return int(missed > 0)
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -10,8 +10,8 @@ from kukuri_sidecar.proto.group.roster import Roster
 from kukuri_sidecar.rooms.history.queries import query, read_marks
 from kukuri_sidecar.rooms.history.side_table import SideTable
 from kukuri_sidecar.wire import read_mark
+from sim.aging import age
 from sim.family import count, founder, guest, send, switch
-from sim.mark_costs import age
 from sim.town.town import in_town
 
 

@@ -7,8 +7,8 @@ import pytest
 from kukuri_sidecar.rooms.history.queries import mark_sharing
 from kukuri_sidecar.rooms.history.queries.read_marks import ReadMarks
 from kukuri_sidecar.wire import read_mark
+from sim.aging import age
 from sim.family import count, founder, guest, send
-from sim.mark_costs import age
 from sim.town.town import in_town
 
 

@@ -1,4 +1,4 @@
-"""Relays that die, hang and restart under a chat. `make relay-crowd` counts what 50 users then send."""
+"""Relays that die, hang and restart under a chat."""
 
 from asyncio import sleep
 from bisect import bisect_left
@@ -7,12 +7,10 @@ from math import inf
 
 import anyio
 
-from peers import released
 from sim.town.loop import RUNNING
 from sim.town.servers import HTTP_HEAD_BYTES, PKARR_RELAY, RELAY_URL, Relay
-from sim.town.system import OURS, released_program
+from sim.town.system import OURS
 from sim.town.tcp import round_trip
-from sim.town.town import run
 
 SECOND_URL, THIRD_URL = "http://11.0.0.5/", "http://11.0.0.6/"
 SETTLE_S = 80.0  # By then a node has left the relays that are not its home.
@@ -158,13 +156,3 @@ async def crowd(town, program, down_s, users=50):
         "pkarr requests": len(requests),
         "pkarr refusals": town.pkarr.refusals,
     }
-
-
-def main():
-    for down_s in (0.0, 5.0, inf):
-        for name, program in (("ours", OURS), (released.LAST_VERSION, released_program())):
-            print(f"down for {down_s} s, {name}:", run(crowd, 0, program, down_s), flush=True)
-
-
-if __name__ == "__main__":
-    main()
