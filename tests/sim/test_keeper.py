@@ -158,7 +158,7 @@ async def test_options_override_the_invitation_and_a_restart_without_them_lowers
         ({"forever": True, "max_messages": 1}, "--max-messages: .* --max-bytes alone"),
         ({"forever": True, "max_bytes": 0}, "--max-bytes: expected a number >="),
         ({"forever": True, "max_bytes": MAX_FOREVER_BYTES + 1}, f"<= {MAX_FOREVER_BYTES}"),
-        ({"max_bytes": MAX_BYTES + 1}, f"<= {MAX_BYTES}"),
+        ({"max_bytes": MAX_BYTES + 1}, f"<= {MAX_BYTES}; for more, add --forever"),
     ],
 )
 def test_limits_that_cannot_hold_are_refused(options, reason):

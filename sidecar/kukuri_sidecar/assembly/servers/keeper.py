@@ -33,7 +33,7 @@ from kukuri_sidecar.node.topics.inviting import accept
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic
 from kukuri_sidecar.node.topics.traces import Trace
-from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS, STATE_BYTES, HistoryLimits
+from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS, MAX_BYTES, STATE_BYTES, HistoryLimits
 from kukuri_sidecar.wire.group_keys import MESSAGE_BYTES
 from kukuri_sidecar.wire.hashes import derive_topic_id
 from kukuri_sidecar.wire.ids import TopicId
@@ -142,7 +142,9 @@ def check_overrides(overrides: Mapping[str, int]) -> None:
             msgspec.convert(asdict(DEFAULT_LIMITS) | {stored_as: value}, HistoryLimits)
         except msgspec.ValidationError as exc:
             expected = str(exc).partition(" - at ")[0].replace("Expected `int`", "expected a number")
-            raise InvalidConfig(f"{option}: {expected}") from None
+            is_large = stored_as == "max_bytes" and value > MAX_BYTES
+            remedy = "; for more, add --forever" if is_large else ""
+            raise InvalidConfig(f"{option}: {expected}{remedy}") from None
 
 
 class _StandingWatch(Part):
