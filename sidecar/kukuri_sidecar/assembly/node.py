@@ -91,7 +91,14 @@ class Node:
 
             add(SystemProxyWatch(self._proxy_changed))
         origins = state.settings.effective.origins
-        self._transport = transport = add(Transport(context, lambda exc: cannot_start(exc, origins)))
+        self._transport = transport = add(
+            Transport(
+                context,
+                lambda exc: cannot_start(exc, origins),
+                may_send=lambda peer, address: self.peers.exposure.may_send(peer, address),
+                may_call=lambda peer, url: self.peers.exposure.may_call(peer, url),
+            )
+        )
         self.endpoint = endpoint = transport.endpoint
         self.live_config = LiveConfig(context, state.settings, endpoint)
         self.dht = dht = add(DhtService(context, transport, state.dht)).dht
@@ -107,11 +114,13 @@ class Node:
         )
         book = AddressBook(self._may_dial)
         book.adopt(state.book)
-        self.peers = peers = add(PeerPool(context, transport, book, providers, lambda: self.topics, own_side))
-        self.local: LocalEndpoint = add(LocalEndpoint(context, endpoint, dht, self.home))
+        self.peers: PeerPool = add(
+            PeerPool(context, transport, book, providers, lambda: self.topics, own_side)
+        )
+        peers = self.peers
+        self.local: LocalEndpoint = add(LocalEndpoint(context, endpoint, dht, self.home, self._withholds))
         local = self.local
         self.outage: RelayOutage = add(RelayOutage(context, self.home, dht, state.relay_down_s))
-        local.withholds = lambda: peers.exposure.hides and any(one.is_private for one in state.traces)
         transport.relays.may_call = peers.foreign_relays.may_call
         transport.relays.may_reach = peers.may_reach_relay
         peers.on_punching.connect(add(AddressDiscovery(context, endpoint, self.home, local)).refresh)
@@ -176,6 +185,9 @@ class Node:
     def own_ticket(self) -> str:
         """Return this node's ticket, even before it knows an address."""
         return self.local.ticket("iroh", "all")[0] or encode_ticket(EndpointAddr(self.endpoint_id, (), ()))
+
+    def _withholds(self) -> bool:
+        return self.peers.exposure.hides and any(one.is_private for one in self.startup.traces)
 
     def _may_dial(self, host: str, place: HostPort | str) -> bool:
         is_server = self.startup.is_server

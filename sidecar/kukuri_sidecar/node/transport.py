@@ -16,7 +16,7 @@ from kukuri_sidecar.net.proxies import unusable_settings
 from kukuri_sidecar.net.quic import Connection, ConnectionUser, QuicConfig, QuicEndpoint
 from kukuri_sidecar.net.relay_paths import Datagram, RelayPaths
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.config.lower_layers import binds, cannot_bind, proxy_of, quic_limits
+from kukuri_sidecar.node.config.lower_layers import binds, proxy_of, quic_limits
 from kukuri_sidecar.node.config.public_servers import (
     check_test_guard,
     fallback_resolvers,
@@ -25,7 +25,9 @@ from kukuri_sidecar.node.config.public_servers import (
 )
 from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service, Signal
 from kukuri_sidecar.proto.demux import NUDGE_ANSWER_BYTES, Kind, classify
+from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
+from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.relay_url import distinct_relays
 
 _log = logging.getLogger(__name__)
@@ -38,7 +40,11 @@ class Transport(Service):
     """
 
     def __init__(
-        self, context: NodeContext, explain_bind: Callable[[OSError], Exception] = cannot_bind
+        self,
+        context: NodeContext,
+        explain_bind: Callable[[OSError], Exception],
+        may_send: Callable[[EndpointId, SocketAddr], bool],
+        may_call: Callable[[EndpointId, str], bool],
     ) -> None:
         self._explain_bind = explain_bind
         self._config = config = context.config
@@ -70,6 +76,8 @@ class Transport(Service):
             relays=self.relays,
             moved=self.connection_moved,
             noted=self.note_received,
+            may_send=may_send,
+            may_call=may_call,
         )
         relayed.connect(self.endpoint.relayed)
         # QUIC itself answers a relayed nudge, with a stateless reset.

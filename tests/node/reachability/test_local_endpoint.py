@@ -23,7 +23,7 @@ ADVERTISED, MAPPED, SEEN = (SocketAddr(f"192.0.2.{n}", 4000) for n in (1, 2, 3))
 def test_with_relays_only_no_address_is_told_even_if_one_is_known(mode, told):
     config = Config(relay=RelayConfig(mode=mode), net=NetConfig(advertise=(str(ADVERTISED),)))
     context = Mock(config=config, secret=SecretKey(bytes([1]) * 32))
-    local = LocalEndpoint(context, Mock(bound=()), Mock(public_addresses=()), Mock(url=RELAY))
+    local = LocalEndpoint(context, Mock(bound=()), Mock(public_addresses=()), Mock(url=RELAY), lambda: False)
     local.mapped, local.seen_by_relay = MAPPED, (SEEN,)
     assert set(local.addresses()) == set(told)
     assert local.data("all") == EndpointData(local.addresses(), (RELAY,))
@@ -34,7 +34,7 @@ def test_with_relays_only_no_address_is_told_even_if_one_is_known(mode, told):
 def test_own_addresses_are_worked_out_once_for_each_change(monkeypatch):
     monkeypatch.setattr(local_endpoint, "own_addresses", spy := Mock(wraps=local_endpoint.own_addresses))
     context, dht = Mock(config=Config(), secret=SecretKey(bytes([1]) * 32)), Mock(public_addresses=[])
-    local = LocalEndpoint(context, Mock(bound=()), dht, Mock(url=RELAY))
+    local = LocalEndpoint(context, Mock(bound=()), dht, Mock(url=RELAY), lambda: False)
     assert local.addresses() == local.addresses() == ()
     dht.public_addresses.append(SEEN)
     assert local.addresses() == local.addresses() == (SEEN,)
@@ -51,7 +51,7 @@ def watching(monkeypatch, *links):
     changes = []
     context = Mock(config=Config(), secret=SecretKey(bytes([1]) * 32), network_changed=changes.append)
     dht = Mock(public_addresses=(), public_ports={}, voted={})
-    local = LocalEndpoint(context, Mock(bound=(), connections=()), dht, Mock(url=RELAY))
+    local = LocalEndpoint(context, Mock(bound=(), connections=()), dht, Mock(url=RELAY), lambda: False)
     local.check()
     return local, changes
 
