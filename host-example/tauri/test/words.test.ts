@@ -24,5 +24,6 @@ test("a ruling's refusal is worded in the user's language, and other errors are 
   const refusal = (ruling: string | null) => ({ kind: "not_permitted", details: { needs: "admin", ruling } });
   assert.match(rulingOf(en, refusal("read_only")) ?? "", /read-only/);
   assert.equal(rulingOf(ja, refusal("admins_only")), ja.group.ruling.admins_only);
+  assert.equal(rulingOf(ja, { kind: "not_permitted", details: { needs: "person_key" } }), ja.group.needsKey);
   for (const other of [refusal(null), refusal("a_later_one"), new Error("No."), null]) assert.equal(rulingOf(en, other), undefined);
 });

@@ -4,6 +4,7 @@ import { guard } from "lit-html/directives/guard.js";
 import type { Notes, RoomInvitation, RoomPerson, TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { reasonOf } from "../live.ts";
+import { rulingOf } from "../ruling.ts";
 import type { Shell } from "../shell.ts";
 import { type Group, isAdmin, titleOf } from "../world.ts";
 import { dot } from "./dot.ts";
@@ -169,7 +170,7 @@ async function attempt(shell: Shell, id: string, change: () => Promise<Notes | v
     const notes = (await change())?.notes ?? [];
     warning = notes.length && isAlone ? shell.words.group.unheard : notes.map(({ message }) => message).join("; ");
   } catch (error) {
-    warning = reasonOf(error);
+    warning = rulingOf(shell.words, error) ?? reasonOf(error);
   }
   await refresh(shell, id);
 }

@@ -57,6 +57,7 @@ export const en = {
       in_doubt: ["An admin must confirm this device.", "It keeps all it has, but gets nothing new and cannot write until then."],
       removed: ["You were removed from this group.", "This computer keeps what it has received. It gets nothing new, and cannot write."],
     } satisfies Record<Exclude<TopicInfo["standing"], "active" | null>, [string, string]>,
+    needsKey: "This device lacks your key. Do this on your first device, or export your key there and paste it here as an invitation.",
     ruling: {
       read_only: "An admin has made you read-only in this group. You can still write privately to an admin.",
       admins_only: "Only admins can post in this group. You can still react, and write privately.",
