@@ -11,7 +11,7 @@ elif sys.version_info >= (3, 11):
 else:
     from typing import TypedDict
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "profile_too_new", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "last_copy", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_caught_up", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "join_declined", "device_key_shared", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "profile_too_new", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "last_copy", "move_incomplete", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_caught_up", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "join_declined", "device_key_shared", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class EventHeader(TypedDict, total=False):
     """The fields common to all events. Type-specific fields follow in the same JSON object."""
@@ -95,6 +95,33 @@ class AccountFetchingEvent(EventHeader, total=False):
     """The files that this device has by now."""
     files: Required[int]
     """The files that have been found so far."""
+
+class AccountFinishMoveParams(TypedDict, total=False):
+    """Params of `account.finish_move`."""
+    endpoint_id: Required[str]
+    """The new device."""
+    without: list[str]
+    """The `incomplete` rooms that the user has agreed to leave behind on this device."""
+    remove_blobs: bool
+    """Also remove the files of the moved groups, as `blob.clear` does."""
+    dry_run: bool
+    """true: the new device fetches as usual, but this one leaves nothing."""
+
+class AccountFinishMoveResult(TypedDict, total=False):
+    """Result of `account.finish_move`."""
+    moved: Required[list[str]]
+    """The groups that the new device has whole, and this one leaves."""
+    incomplete: Required[list[str]]
+    """The rooms of which the new device may lack something. They stay on this one."""
+    note: Required[str | None]
+    """Why rooms are `incomplete`, and the warnings of the leaves."""
+    notes: Required[list[ResultNote]]
+    """What the user should know, one item for each matter."""
+
+class AccountForgetParams(TypedDict, total=False):
+    """Params of `account.forget`."""
+    topic_id: Required[str]
+    """An `offered` or `waiting` group that is not joined."""
 
 class AccountJoinParams(TypedDict, total=False):
     """Params of `account.join`."""
@@ -3849,6 +3876,16 @@ class Call(Protocol):
         """Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device."""
     @overload
     def __call__(
+        self, method: Literal["account.forget"], /, *, timeout_s: float = ..., **params: Unpack[AccountForgetParams]
+    ) -> AccountResult:
+        """Stop listing a group that this device is not in. Its key stays, so `account.add` still enters it."""
+    @overload
+    def __call__(
+        self, method: Literal["account.finish_move"], /, *, timeout_s: float = ..., **params: Unpack[AccountFinishMoveParams]
+    ) -> AccountFinishMoveResult:
+        """Erase the groups that a new device holds whole, and leave the account. It needs no unlock."""
+    @overload
+    def __call__(
         self, method: Literal["account.leave"], /, *, timeout_s: float = ..., **params: Unpack[AccountLeaveParams]
     ) -> AccountLeaveResult:
         """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys."""
@@ -4339,6 +4376,16 @@ class AsyncCall(Protocol):
         self, method: Literal["account.add"], /, *, timeout_s: float = ..., **params: Unpack[AccountAddParams]
     ) -> AccountResult:
         """Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.forget"], /, *, timeout_s: float = ..., **params: Unpack[AccountForgetParams]
+    ) -> AccountResult:
+        """Stop listing a group that this device is not in. Its key stays, so `account.add` still enters it."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.finish_move"], /, *, timeout_s: float = ..., **params: Unpack[AccountFinishMoveParams]
+    ) -> AccountFinishMoveResult:
+        """Erase the groups that a new device holds whole, and leave the account. It needs no unlock."""
     @overload
     async def __call__(
         self, method: Literal["account.leave"], /, *, timeout_s: float = ..., **params: Unpack[AccountLeaveParams]

@@ -16,6 +16,8 @@ import { warnOfNotes } from "./warnings.mjs";
  * @property {() => Promise<number>} run
  * @property {(error: unknown) => boolean} isDeath
  * @property {() => LastingNames[]} names those of the open rooms
+ * @property {() => Promise<unknown>} stored waits a moment for the writes that have not reached the sidecar
+ * @property {(leave: () => Promise<any>) => Promise<any>} leaveGroups runs a call that leaves groups, and ends their rooms
  */
 
 const NO_SETTINGS = "settings and the name need an account: call account.create or account.join, and wait until its standing is active";
@@ -181,6 +183,21 @@ export class Account {
     }
   }
 
+  /** @param {string} id @param {{ without?: string[], removeFiles?: boolean }} options */
+  async finishMove(id, options = {}) {
+    checkOptions("account.finishMove", options, ["without", "removeFiles"]);
+    const params = { endpoint_id: id, without: options.without, remove_blobs: options.removeFiles };
+    const result = await this.#node.leaveGroups(() => this.#call("finish_move", params));
+    await this.#view.refresh();
+    return result;
+  }
+
+  /** @param {string} id */
+  async previewFinishMove(id) {
+    await this.#node.stored();
+    return await this.#preview("finish_move", { endpoint_id: id });
+  }
+
   /** @param {string} id @param {unknown} [options] */
   async remove(id, options) {
     checkOptions("account.remove", options, []); // A `dryRun` must not remove the device.
@@ -195,6 +212,11 @@ export class Account {
   /** @param {string} id */
   async addRoom(id) {
     await this.#change("add", { topic_id: id });
+  }
+
+  /** @param {string} id */
+  async forgetRoom(id) {
+    await this.#change("forget", { topic_id: id });
   }
 
   /** @param {string} id */

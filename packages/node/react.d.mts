@@ -2,7 +2,7 @@
  * `kukuri-sidecar/react`: the stores as hooks, for React 18 and later. A hook whose room is null stays `loading`.
  * @module
  */
-import type { ComponentProps, ReactElement } from "react";
+import type { ComponentProps, ReactElement, ReactNode } from "react";
 
 import type { AccountInfo, CountOptions, FoldedMessage, Room, RoomEntry, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
 import type { AccountActions, FileProgress, InRoom, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, UnreadFilters, WindowOptions } from "./stores.d.mts";
@@ -72,3 +72,8 @@ export declare function Button(props: { action: () => unknown } & Asking & Omit<
  * `autoFocus` is for the field, and `className` for the `<form>`.
  */
 export declare function Form(props: { label: string; button: string; initial?: string; multiline?: boolean; draftKey?: string; autoFocus?: boolean; className?: string; onSave: (text: string) => unknown } & Asking): ReactElement;
+/**
+ * When an action of a `Button`, a `Form` or `useAction` within it fails because the account is locked, this asks for the secret in a
+ * `<dialog class="unlock">`, and the action then runs again from its start. `words` replaces the dialog's English.
+ */
+export declare function AskToUnlock(props: { node: NodeSource; words?: { text?: string; label?: string; unlock?: string; cancel?: string }; children?: ReactNode }): ReactElement;

@@ -5,6 +5,7 @@ import * as stores from "./stores.mjs";
 import { bindingStore } from "./stores/binding.mjs";
 
 export { Button, Form, useAction } from "./react_actions.mjs";
+export { AskToUnlock } from "./react_unlock.mjs";
 
 /** @import * as Api from "./react.d.mts" */
 

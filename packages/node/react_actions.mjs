@@ -1,25 +1,34 @@
 /** A hook, a button and a form for actions that can fail. They have no styles. Types are in react.d.mts. */
 /* oxlint-disable react/refs -- Without JSX, the rule takes a ref that is passed to `h` for one that is read. */
-import { createElement as h, Fragment, isValidElement, useCallback, useEffect, useId, useRef, useState } from "react";
+import { createContext, createElement as h, Fragment, isValidElement, useCallback, useContext, useEffect, useId, useRef, useState } from "react";
 
 import { userMessage } from "./page/user_message.mjs";
 
 /** @import * as Api from "./react.d.mts" */
 
+/** Asks the user to unlock the account, and says whether that has happened. `AskToUnlock` provides it. */
+export const UnlockContext = createContext(async () => false);
+
 /** @type {typeof Api.useAction} */
 export function useAction() {
   const [problem, setProblem] = useState("");
+  const askToUnlock = useContext(UnlockContext);
   const run = useCallback(async (/** @type {() => unknown} */ action) => {
     setProblem("");
     try {
-      await action();
+      try {
+        await action();
+      } catch (error) {
+        if (!Object(error).details?.locked || !(await askToUnlock())) throw error;
+        await action();
+      }
       return true;
     } catch (error) {
       console.error(error); // The developer needs what `userMessage` leaves out.
       setProblem(userMessage(error));
       return false;
     }
-  }, []);
+  }, [askToUnlock]);
   return { run, problem };
 }
 

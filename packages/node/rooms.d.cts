@@ -1,4 +1,4 @@
-import type { AccountFetchResult, AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorDetails, ErrorKind, EventOf, EventsSubscribeParams, HistoryParams, ResultNote, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
+import type { AccountFetchResult, AccountFinishMoveResult, AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorDetails, ErrorKind, EventOf, EventsSubscribeParams, HistoryParams, ResultNote, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
 
 // As in `lib.esnext.disposable`, which a project without `await using` need not have.
 declare global {
@@ -830,14 +830,23 @@ export interface Account<Value = any> {
   link(options?: { role?: "device" | "keeper"; name?: string }): Promise<string>;
   /** Takes a link or the recovery secret. Ask the user first: a stranger's link collects the keys of groups that are joined afterwards. */
   join(secret: string, options?: { peers?: string[]; privateMessages?: boolean; name?: string }): Promise<void>;
-  /** Fetches all that another device holds, before it is retired. It may then leave the groups in `fetched`. */
+  /** Fetches all that another device holds. That device then calls `finishMove`. */
   fetch(deviceId: string, options?: { onProgress?: (progress: FetchProgress) => void; signal?: AbortSignal }): Promise<Omit<AccountFetchResult, "unreadable"> & { unreadable: UnreadableFile[] }>;
+  /**
+   * On the old computer: erases the groups that the new device confirms to hold whole, and leaves the account. Both must be online.
+   * No other room is erased. Unless `without` names it, the call fails with `move_incomplete`.
+   */
+  finishMove(deviceId: string, options?: { without?: readonly string[]; removeFiles?: boolean }): Promise<AccountFinishMoveResult>;
+  /** Has the new device fetch what it lacks, and returns what `finishMove` would. It leaves nothing. */
+  previewFinishMove(deviceId: string): Promise<AccountFinishMoveResult>;
   /** Removes a device from the account and all its groups, for good. Show the user what it returns. */
   remove(deviceId: string): Promise<AccountRemoveResult>;
   /** Returns what `remove` would as far as it is known now, and changes nothing. */
   previewRemove(deviceId: string): Promise<AccountRemoveResult>;
   /** Shares a `local` group with the other devices, or enters an `offered` one. */
   addRoom(roomId: string): Promise<void>;
+  /** Stops listing a group that this device is not in. Its key stays, so `addRoom` still enters it. */
+  forgetRoom(roomId: string): Promise<void>;
   /** Lets a `held` device get groups again. */
   release(deviceId: string): Promise<void>;
   /** Leaves the account and keeps the groups. It fails with `last_copy` if that would erase a last key; `discard` insists. `note` is a warning in English. */

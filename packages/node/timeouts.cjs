@@ -5,7 +5,7 @@ const ENDING_MS = 35_000;
 
 /** Returns a call's default time-out. Some take as long as their file, and some wait for a sidecar to end. */
 function timeoutOf(method) {
-  if (["account.fetch", "blob.add", "blob.get", "profile.backup", "profile.restore"].includes(method)) return LONGEST_MS;
+  if (["account.fetch", "account.finish_move", "blob.add", "blob.get", "profile.backup", "profile.restore"].includes(method)) return LONGEST_MS;
   return method === "initialize" || method === "shutdown" ? 30_000 + ENDING_MS : 30_000;
 }
 

@@ -138,3 +138,19 @@ def test_ask_anyway_is_not_repeated_after_a_crash():
     joins = Joins()
     joins.add({"invitation": "link", "ask_anyway": True}, {"access": "private", "presence": None})
     assert ["ask_anyway" in one for one in joins.repeats({})] == [False]
+
+
+def test_finishing_a_move_ends_the_rooms_that_have_moved_and_no_other(options):
+    with Kukuri.open("old", **options) as old, Kukuri.open("new", **options) as new:
+        diary, square = old.create("diary"), old.join("square", access="public", history=True)
+        old.account.create()
+        new.account.join(old.account.link())
+        new.account.fetch(old.id)
+        with pytest.raises(RpcError) as refusal:
+            old.account.finish_move(new.id)
+        assert refusal.value.kind == "move_incomplete"
+        diary.send("last words")
+        assert old.account.finish_move(new.id, without=[square.id]).moved == [diary.id]
+        with pytest.raises(RuntimeError, match="this room was left"):
+            diary.send("too late")
+        assert (square.count(), new.remembered()[0].count()) == (0, 1)

@@ -59,6 +59,7 @@ CONTRACT = {
     "access_mismatch": 1305,
     "unknown_message": 1306,
     "last_copy": 1307,
+    "move_incomplete": 1308,
     "member_absent": 1310,
     "no_handler": 1311,
     "handler_failed": 1312,

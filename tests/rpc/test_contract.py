@@ -147,6 +147,8 @@ SCENARIO: list[tuple[str, Json]] = [
     ("account.link", {}),
     ("account.add", {"topic_id": GROUP}),
     ("account.fetch", {"endpoint_id": PEER}),
+    ("account.finish_move", {"endpoint_id": PEER}),
+    ("account.forget", {"topic_id": GROUP}),
     ("account.remove", {"endpoint_id": PEER}),
     ("account.lock", {}),
     ("account.leave", {}),
@@ -161,6 +163,7 @@ FAILS |= {"group.enrol", "group.set_read_only", "group.unhide", "group.approve",
 FAILS |= {"blob.write", "group.revert", "group.send_private", "profile.backup", "profile.restore"}
 FAILS |= {"topic.request", "topic.send", "group.withdraw", "group.set_role", "group.remove", "group.confirm"}
 FAILS |= {"topic.edit", "topic.react", "account.join", "account.unlock", "account.remove", "account.fetch"}
+FAILS |= {"account.finish_move", "account.forget"}
 OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
 QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour
 

@@ -121,7 +121,7 @@ async def test_only_the_old_computer_can_tell_that_a_private_message_is_for_othe
     ("case", "why"),
     [
         ("paused", "resume"),
-        ("left", "account.add"),
+        ("left", "enter it again"),
         ("removed", "not in the group"),
         ("file", "a file"),
         ("history", "limits"),

@@ -147,8 +147,14 @@ fn sets_keepers(method: &str, params: &Value) -> bool {
 
 /// The method, and any other whose work its params ask for.
 fn needed_methods<'a>(method: &'a str, params: &Value) -> Vec<&'a str> {
-    let removes_blobs = method == "topic.leave" && params["remove_blobs"].as_bool() == Some(true);
-    if removes_blobs { vec![method, "blob.clear"] } else { vec![method] }
+    let mut needed = vec![method];
+    if method == "account.finish_move" {
+        needed.push("topic.leave");
+    }
+    if needed.contains(&"topic.leave") && params["remove_blobs"].as_bool() == Some(true) {
+        needed.push("blob.clear");
+    }
+    needed
 }
 
 /// Begin a feed, or take over the one that an earlier load of the page had by this name; returns its id.
@@ -228,6 +234,10 @@ mod tests {
         assert_eq!(
             needed_methods("topic.leave", &json!({ "remove_blobs": true })),
             ["topic.leave", "blob.clear"]
+        );
+        assert_eq!(
+            needed_methods("account.finish_move", &json!({ "remove_blobs": true })),
+            ["account.finish_move", "topic.leave", "blob.clear"]
         );
         for params in [json!({}), json!({ "remove_blobs": false }), json!([true]), Value::Null] {
             assert_eq!(needed_methods("topic.leave", &params), ["topic.leave"]);

@@ -26,7 +26,8 @@ pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A call's default time limit. Some take as long as their file.
 pub(crate) fn timeout_of(method: &str) -> Duration {
-    let is_long = matches!(method, "account.fetch" | "blob.add" | "blob.get" | "profile.backup");
+    let is_long =
+        matches!(method, "account.fetch" | "account.finish_move" | "blob.add" | "blob.get" | "profile.backup");
     if is_long { Duration::MAX } else { CALL_TIMEOUT }
 }
 

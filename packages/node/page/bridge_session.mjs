@@ -7,7 +7,7 @@ import { failure } from "./permissions.mjs";
 const EVENTS_AHEAD = 64; // few, because each may be a large message
 const BATCH_CHARS = 256 << 10;
 /** These calls end with their page. Any other runs to its end, so that a write just before a reload is stored. */
-const WAITING = ["account.fetch", "blob.get", "blob.kept", "group.wait", "topic.request", "topic.sync"];
+const WAITING = ["account.fetch", "account.finish_move", "blob.get", "blob.kept", "group.wait", "topic.request", "topic.sync"];
 /** These are never given up, as only their answers tell what has to be freed. */
 const OPENING = ["topic.join", "topic.follow", "topic.handle", "provider.register", "blob.begin"];
 const WHEN_FULL = ": each window takes one, and so does each call of subscribe, so end a feed or close another window";

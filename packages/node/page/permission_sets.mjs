@@ -111,6 +111,8 @@ export const SETS = {
       "account.add",
       "account.create",
       "account.fetch",
+      "account.finish_move",
+      "account.forget",
       "account.join",
       "account.leave",
       "account.link",

@@ -54,7 +54,8 @@ export class Permissions {
     if (typeof params !== "object" || Array.isArray(params)) throw failure("invalid_params", "params must be an object");
     if (method === INVITE) return await this.#invite(call, params);
     this.#require(method);
-    if (method === "topic.leave" && params.remove_blobs) this.#require("blob.clear");
+    if (method === "account.finish_move") this.#require("topic.leave");
+    if ((method === "topic.leave" || method === "account.finish_move") && params.remove_blobs) this.#require("blob.clear");
     if (method === "config.set" && KEEPER_FIELDS.some((field) => params.patch?.[field] !== undefined)) {
       throw failure("not_allowed", "no page may set keepers, former_keepers or keeper_copies");
     }

@@ -22,6 +22,7 @@ const BY_KIND = {
   limit_reached: "The app has reached a limit. Try again later.",
   member_absent: "This member cannot be reached just now.",
   message_too_large: "This message is too long.",
+  move_incomplete: "Not everything has reached your new device, so the move is not finished.",
   no_neighbors: ALONE,
   not_admitted: "You have not been let in yet. A member has to be online.",
   not_allowed: "This app is not allowed to do that.",
@@ -72,7 +73,8 @@ const BY_PATH = {
 export function userMessage(error) {
   const { name, message, kind, details, issues } = Object(error);
   if (issues) return "This cannot be saved in its present form.";
-  if (kind === "not_permitted" && details?.needs === "recovery") return "This needs the secret of your account.";
+  if (kind === "not_permitted" && (details?.locked || details?.needs === "recovery")) return "This needs the secret of your account.";
+  if (kind === "not_permitted" && details?.needs === "person_key") return "Do this on the device on which you created or joined the group.";
   if (kind === "not_permitted" && BY_RULING[details?.ruling]) return BY_RULING[details.ruling];
   if (kind === "last_copy") return [...new Set(Array.from(details?.reasons ?? [], (reason) => BY_REASON[reason] ?? LAST_COPY))].join(" ") || LAST_COPY;
   // A plain Error is most likely the app's own, which is worded for its users.

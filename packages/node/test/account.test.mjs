@@ -165,3 +165,22 @@ test("askAnyway is not repeated after a crash", () => {
   joins.add({ invitation: "link", ask_anyway: true }, { access: "private" });
   assert.deepEqual(joins.repeats({}).map((one) => "ask_anyway" in one), [false]);
 });
+
+test("finishing a move ends the rooms that have moved, and no other", LIMIT, async (t) => {
+  const [old, fresh] = await Promise.all([open("old"), open("fresh")]);
+  t.after(() => Promise.all([old.close(), fresh.close()]));
+  const [diary, square] = [await old.create("diary"), await old.join("square", { access: "public", history: true })];
+  await old.account.create();
+  await fresh.account.join(await old.account.link());
+  await fresh.account.fetch(old.id);
+  await assert.rejects((await page(t, old, "account.finish_move")).account.finishMove(fresh.id), { kind: "not_allowed" });
+  await assert.rejects((await page(t, old, "account", "talk")).account.finishMove(fresh.id, { removeFiles: true }), { kind: "not_allowed" });
+  await assert.rejects(old.account.finishMove(fresh.id), { kind: "move_incomplete", details: { topic_ids: [square.id] } });
+
+  const lastWords = diary.state.set("last", "words");
+  assert.deepEqual((await old.account.finishMove(fresh.id, { without: [square.id] })).moved, [diary.id]);
+  await lastWords;
+  await assert.rejects(diary.send("too late"), /this room was left/);
+  assert.equal(await square.count(), 0);
+  assert.equal(await (await fresh.remembered())[0].state.get("last"), "words");
+});

@@ -6,7 +6,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Literal
 
-from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval, removal_of
+from kukuri_client.rooms.account import (
+    AccountInfo,
+    AccountState,
+    DeviceFetch,
+    DeviceMove,
+    DeviceRemoval,
+    move_of,
+    removal_of,
+)
 from kukuri_client.rooms.notes import Noted, Preview, log_warning, preview_of, warning_of
 from kukuri_client.rooms.room import Listener
 from kukuri_client.state import State, _Node
@@ -54,8 +62,21 @@ class Account:
         self._change("join", secret=secret, bootstrap=peers, private_messages=private_messages, name=name)
 
     def fetch(self, device_id: str, *, on_progress: Listener | None = None) -> DeviceFetch:
-        """Fetch all that another device holds. It may then leave the groups in ``fetched``."""
+        """Fetch all that another device holds. That device then calls ``finish_move``."""
         return self._node._run(self._state.fetch(device_id, on_progress))
+
+    def finish_move(
+        self, device_id: str, *, without: Sequence[str] = (), remove_files: bool = False
+    ) -> DeviceMove:
+        """Erase the groups that the new device confirms to hold whole, and leave the account.
+
+        No other room is erased. Unless ``without`` names it, the call fails with ``move_incomplete``.
+        """
+        return self._node._run(self._state.finish_move(device_id, without, remove_files))
+
+    def preview_finish_move(self, device_id: str) -> DeviceMove:
+        """Have the new device fetch what it lacks, and return what ``finish_move`` would. Leave nothing."""
+        return move_of(self._node._run(self._state.preview("finish_move", endpoint_id=device_id)))
 
     def remove(self, device_id: str) -> DeviceRemoval:
         """Remove a device from the account and all its groups, for good."""
@@ -68,6 +89,10 @@ class Account:
     def add_room(self, room_id: str) -> None:
         """Share a ``local`` group with the other devices, or enter an ``offered`` one."""
         self._change("add", topic_id=room_id)
+
+    def forget_room(self, room_id: str) -> None:
+        """Stop listing a group that this device is not in. Its key stays, so ``add_room`` still enters it."""
+        self._change("forget", topic_id=room_id)
 
     def release(self, device_id: str) -> None:
         """Let a ``held`` device get groups again."""

@@ -274,7 +274,15 @@ def timeout_of(method: str, given_s: float | None) -> float:
     """Return a call's time-out. Two calls take as long as their file, and end by themselves if it stalls."""
     default_s = (
         LONGEST_S
-        if method in ("account.fetch", "blob.add", "blob.get", "profile.backup", "profile.restore")
+        if method
+        in (
+            "account.fetch",
+            "account.finish_move",
+            "blob.add",
+            "blob.get",
+            "profile.backup",
+            "profile.restore",
+        )
         else TIMEOUT_S + ENDING_S * (method in ("initialize", "shutdown"))
     )
     return default_s if given_s is None else given_s

@@ -66,6 +66,14 @@ class Answer(Struct, frozen=True, array_like=True):
     file_list: Annotated[bytes, Meta(max_length=ID_BYTES + 1)] = b""  # its name, if there is one
 
 
+class Confirmation(Struct, frozen=True, array_like=True):
+    """How far a device has got with the fetch for which another has asked before it leaves."""
+
+    state: Literal["fetching", "done", "failed"]
+    beats: int = 0  # It grows while the fetch goes on.
+    fetched: tuple[Id, ...] = ()
+
+
 class Ledger(Struct):
     """What a device saves of its account. Others can rewrite their entries, but not this."""
 
@@ -77,6 +85,7 @@ class Ledger(Struct):
     keys: dict[Id, SealedKey] = field(default_factory=dict)  # By the hash of the room and the value.
     borrowed: dict[Id, Id] = field(default_factory=dict)  # By room: the person whose key is to be erased.
     removed: set[Id] = field(default_factory=set)
+    forgotten: set[Id] = field(default_factory=set)  # The offered rooms that the host does not want listed.
     # The rest is by device.
     stored: dict[Id, set[Id]] = field(default_factory=dict)  # The rooms whose keys it has had.
     former: dict[Id, set[Id]] = field(default_factory=dict)  # The devices from whose backups it comes.
@@ -126,6 +135,16 @@ def encode_answer(answer: Answer) -> bytes:
 def decode_answer(value: bytes) -> Answer:
     """Reverse ``encode_answer``. Raises DecodeError."""
     return _decode(value, Answer, "an answer")
+
+
+def encode_confirmation(confirmation: Confirmation) -> bytes:
+    """Return what follows the nonce in a ``moved`` entry."""
+    return _encode(confirmation)
+
+
+def decode_confirmation(value: bytes) -> Confirmation:
+    """Reverse ``encode_confirmation``. Raises DecodeError."""
+    return _decode(value, Confirmation, "a confirmation")
 
 
 def encode_label(paper: SecretKey, home: bytes, device: bytes, linked_ms: int, name: str) -> bytes:

@@ -6,7 +6,15 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from kukuri_client.aio.state import AsyncState, _Node
-from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval, removal_of
+from kukuri_client.rooms.account import (
+    AccountInfo,
+    AccountState,
+    DeviceFetch,
+    DeviceMove,
+    DeviceRemoval,
+    move_of,
+    removal_of,
+)
 from kukuri_client.rooms.notes import Noted, Preview, log_warning, preview_of, warning_of
 from kukuri_client.rooms.room import Listener
 
@@ -55,8 +63,21 @@ class AsyncAccount:
         )
 
     async def fetch(self, device_id: str, *, on_progress: Listener | None = None) -> DeviceFetch:
-        """Fetch all that another device holds. It may then leave the groups in ``fetched``."""
+        """Fetch all that another device holds. That device then calls ``finish_move``."""
         return await self._node._run(self._state.fetch(device_id, on_progress))
+
+    async def finish_move(
+        self, device_id: str, *, without: Sequence[str] = (), remove_files: bool = False
+    ) -> DeviceMove:
+        """Erase the groups that the new device confirms to hold whole, and leave the account.
+
+        No other room is erased. Unless ``without`` names it, the call fails with ``move_incomplete``.
+        """
+        return await self._node._run(self._state.finish_move(device_id, without, remove_files))
+
+    async def preview_finish_move(self, device_id: str) -> DeviceMove:
+        """Have the new device fetch what it lacks, and return what ``finish_move`` would. Leave nothing."""
+        return move_of(await self._node._run(self._state.preview("finish_move", endpoint_id=device_id)))
 
     async def remove(self, device_id: str) -> DeviceRemoval:
         """Remove a device from the account and all its groups, for good."""
@@ -69,6 +90,10 @@ class AsyncAccount:
     async def add_room(self, room_id: str) -> None:
         """Share a ``local`` group with the other devices, or enter an ``offered`` one."""
         await self._change("add", topic_id=room_id)
+
+    async def forget_room(self, room_id: str) -> None:
+        """Stop listing a group that this device is not in. Its key stays, so ``add_room`` still enters it."""
+        await self._change("forget", topic_id=room_id)
 
     async def release(self, device_id: str) -> None:
         """Let a ``held`` device get groups again."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal, Protocol
@@ -102,6 +102,16 @@ class DeviceFetch:
 
 
 @dataclass(frozen=True)
+class DeviceMove:
+    """Groups that the new device has whole, rooms that stay on this one, and what the user should know."""
+
+    moved: list[str]
+    incomplete: list[str]
+    note: str | None
+    notes: list[Note] = field(default_factory=list, compare=False)
+
+
+@dataclass(frozen=True)
 class FetchProgress:
     """How far ``account.fetch`` has got. ``files`` grows as groups are read."""
 
@@ -119,6 +129,9 @@ class Node(MapNode, Protocol):
 
     def names(self) -> list[LastingNames]:
         """Return those of the open rooms."""
+
+    def leave_groups(self, leave: Call) -> Steps[Json]:
+        """Make a call that leaves groups, and end their rooms."""
 
 
 class AccountState:
@@ -193,6 +206,15 @@ class AccountState:
         ]
         return DeviceFetch(told["fetched"], told["incomplete"], told["note"], unreadable, notes_of(told))
 
+    def finish_move(self, device_id: str, without: Sequence[str], remove_files: bool) -> Steps[DeviceMove]:
+        """Leave the groups that another device holds whole, and the account."""
+        params = {"endpoint_id": device_id, "without": without, "remove_blobs": remove_files}
+        yield from self.shared.writing.pass_by()
+        told = yield from self._node.leave_groups(Call("account.finish_move", params))
+        with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):  # The result must not be lost.
+            yield from self.read()
+        return move_of(told)
+
     def fetching(self, event: Json) -> None:
         """Take an event ``account.fetching``."""
         progress = FetchProgress(event["rooms_done"], event["rooms"], event["files_done"], event["files"])
@@ -242,6 +264,11 @@ class AccountState:
                 listeners[listener] = self._info
                 self._node.tell(listener, self._info)
         return self._info
+
+
+def move_of(told: Json) -> DeviceMove:
+    """Read a result of ``account.finish_move``."""
+    return DeviceMove(told["moved"], told["incomplete"], told["note"], notes_of(told))
 
 
 def removal_of(told: Json) -> DeviceRemoval:

@@ -16,4 +16,5 @@ def copy_of(group: Group) -> Group:
     copy.refusal, copy.claims = group.refusal, dict(group.claims)
     copy.lent_key, copy.lent_request = group.lent_key, group.lent_request
     copy.keeps_person, copy.kin = group.keeps_person, set(group.kin)
+    copy.can_borrow_key = group.can_borrow_key
     return copy

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Collection, Container, Mapping
 from contextlib import suppress
 from math import inf
 from typing import Any, Literal
@@ -26,10 +26,12 @@ from kukuri_sidecar.proto.group.account.status import Status
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.rooms.account.claiming import Claiming
 from kukuri_sidecar.rooms.account.completeness import CATCHING_UP, Completeness
+from kukuri_sidecar.rooms.account.confirming import Confirming
 from kukuri_sidecar.rooms.account.driver import NodeDriver
 from kukuri_sidecar.rooms.account.entering import read_secret, refusal
 from kukuri_sidecar.rooms.account.fetching import Fetch, Outcome
 from kukuri_sidecar.rooms.account.giving import Giving
+from kukuri_sidecar.rooms.account.inventory import Inventory
 from kukuri_sidecar.rooms.account.keeping import Keeping
 from kukuri_sidecar.rooms.account.keys import Keys
 from kukuri_sidecar.rooms.account.rehearsal import RehearsalDriver
@@ -132,6 +134,7 @@ class Account:
         self._working, self._woken = anyio.Lock(), Bell()
         self.completeness, self.keys = Completeness(driver, files), Keys(driver)
         self._giving, self._fetching = Giving(driver, self._checked, files, tasks), anyio.Lock()
+        self.confirming = Confirming(driver, self._checked, self._fetch_for, tasks)
         self._enrolment, self._is_enrolling, self._is_offered = enrolment, False, False
         self._keeping, self._is_closed = Keeping(driver, self.wake), False
         self._claiming = Claiming(driver.home, enrolment, tasks)
@@ -227,6 +230,7 @@ class Account:
                 }
                 | _noted(room.note or (CATCHING_UP if room.topic_id in behind else None))
                 for room in status.rooms
+                if not self._rules.is_forgotten(room)
             ],
             "store": self.store.topic_id.hex() if is_in else None,
         } | _noted(self._trouble or status.note or self._keeper_note())
@@ -317,11 +321,39 @@ class Account:
         self._checked().add(room)
         await self._work()
 
-    async def fetch(self, device: EndpointId, request_id: RequestId) -> Outcome:
+    async def forget_room(self, room: TopicId) -> None:
+        """Stop listing a group that this device is not in, and stop waiting for it."""
+        async with self._working:  # A plan that is being carried out may join it.
+            self._checked().forget(room)
+        await self._work()
+
+    async def fetch(
+        self, device: EndpointId, request_id: RequestId, only: Container[bytes] | None = None
+    ) -> Outcome:
         """Fetch what a device holds. Calls take turns, as a second question would replace the first."""
         async with self._fetching:
-            fetch = Fetch(self._driver, self._checked, self._files, self.completeness, device, request_id)
+            fetch = Fetch(
+                self._driver, self._checked, self._files, self.completeness, device, request_id, only
+            )
             return await fetch.run(self._work)
+
+    async def confirm(self, device: EndpointId, rooms: Collection[TopicId]) -> list[TopicId]:
+        """Have a device fetch groups once more, and return those that it holds whole. Raises MemberAbsent."""
+        for room in rooms:
+            self._giving.answered.pop((device, room), None)
+        fetched = await self.confirming.ask(device, rooms)
+        return [one for one in rooms if one in fetched]
+
+    async def is_as_confirmed(self, device: EndpointId, room: TopicId) -> bool:
+        """Return whether the device is still in a group, which has taken nothing since ``confirm``."""
+        if (membership := self._groups.open.get(room)) is None:
+            return False
+        ours = Inventory(membership, self._files)
+        for copy in ours.copies.values():
+            await copy.settle()
+        return (
+            self.completeness.shares(room, device) and self._giving.answered.get((device, room)) == ours.ends
+        )
 
     async def decline(self, room: TopicId) -> bool:
         """Stop waiting for a group that is not joined; return whether we were. Raises StorageError."""
@@ -348,7 +380,7 @@ class Account:
             await self._driver.carry_out(plan, self._rules.obstacles)
             self.close()
         for group in self._driver.groups().values():
-            group.keeps_person, group.kin = False, set()
+            group.keeps_person, group.kin, group.can_borrow_key = False, set(), False
         return notes()
 
     def rehearse_leave(self) -> list[Note]:
@@ -359,6 +391,9 @@ class Account:
         return notes()
 
     # --- private methods -----------------------------------------------------------------------------------
+
+    async def _fetch_for(self, device: EndpointId, rooms: Collection[bytes]) -> Outcome:
+        return await self.fetch(device, None, rooms)
 
     def _rehearsal(self) -> tuple[core.Account, Mapping[bytes, Group]]:
         rules, driver = self._checked(), RehearsalDriver(self._driver, self._groups.open)
@@ -405,6 +440,7 @@ class Account:
                 plan.is_waiting |= bool(self.completeness.catching_up())
                 self._rules.ledger.behind.update(bytes(one.keys.topic_id) for one in plan.joins)
                 self._giving.look()
+                self.confirming.look()
                 await self._driver.carry_out(plan, self._rules.obstacles)
                 await self._enrol()
                 if self._rules.ledger.is_recovering:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Container
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -38,7 +38,7 @@ AWAY = Note(
     "the other device was not reached: keep both online, and resume the group where it is paused",
 )
 OUTSIDE = Note("not_same_person", "this device is not in the group as the same person: see account.get")
-LEFT = Note("group_left", "this device has left or declined the group: enter it with account.add")
+LEFT = Note("group_left", "this device has left or declined the group: enter it again, or give it up")
 NO_KEY = Note(
     "person_key_unshared", "the person's key has not reached the account: export it on the other device"
 )
@@ -77,6 +77,7 @@ class Outcome(NamedTuple):
     incomplete: list[bytes]
     notes: list[Note]
     unreadable: list[Unreadable]
+    has_home: bool = True  # Whether the settings and the sealed keys have arrived.
 
 
 class _Incomplete(Exception):
@@ -86,8 +87,16 @@ class _Incomplete(Exception):
         self.note = note
 
 
+def require_other_device(rules: Account, device: EndpointId) -> None:
+    """Raise unless this device and the other are both in the account."""
+    rules.require_writer()
+    standing = rules.status().devices.get(device)
+    if standing not in ("active", "held") or device == rules.home.device.endpoint_id:
+        raise UnknownMember("the account has no other active or held device with this id: see account.get")
+
+
 class Fetch:
-    """One call of `account.fetch`."""
+    """One call of `account.fetch`, or one question of the other device about ``only`` some groups."""
 
     def __init__(
         self,
@@ -97,9 +106,10 @@ class Fetch:
         completeness: Completeness,
         device: EndpointId,
         request_id: RequestId,
+        only: Container[bytes] | None = None,
     ) -> None:
         self._driver, self._rules, self._files, self._completeness = driver, rules, files, completeness
-        self._device, self._request_id = device, request_id
+        self._device, self._request_id, self._only = device, request_id, only
         self._places = anyio.Semaphore(ROOMS_AT_ONCE)
         self._file_places = anyio.Semaphore(FILES_AT_ONCE)
         self._unreadable: dict[bytes, list[Unreadable]] = {}
@@ -111,21 +121,15 @@ class Fetch:
         with anyio.move_on_after(PATIENCE_S):  # `account.join` returns before this device is let in.
             while self._driver.home.group.standing == "waiting":  # noqa: ASYNC110
                 await anyio.sleep(POLL_S)
-        self._rules().require_writer()
-        standing = self._rules().status().devices.get(self._device)
-        if standing not in ("active", "held") or self._device == self._files.peers.own_id:
-            raise UnknownMember(
-                "the account has no other active or held device with this id: see account.get"
-            )
+        require_other_device(self._rules(), self._device)
         try:
             await self._compare(self._driver.state)
         except _Incomplete as reason:
             rooms = self._completeness.rooms_of(self._device)
-            return Outcome(
-                [], rooms, [reason.note.about(dict.fromkeys(one.hex() for one in rooms), "{note}")], []
-            )
+            note = reason.note.about(dict.fromkeys(one.hex() for one in rooms), "{note}")
+            return Outcome([], rooms, [note], [], has_home=False)
         # The other device may report further groups meanwhile.
-        while rooms := [one for one in self._completeness.rooms_of(self._device) if one not in self._reasons]:
+        while rooms := [one for one in self._rooms() if one not in self._reasons]:
             await work()
             self._room_count += len(rooms)
             self._tell()
@@ -153,6 +157,10 @@ class Fetch:
             one for room in sorted(self._unreadable) for one in self._unreadable[room][:MAX_UNREADABLE]
         ]
         return Outcome(whole, sorted(self._reasons.keys() - whole), notes, unreadable)
+
+    def _rooms(self) -> list[bytes]:
+        its = self._completeness.rooms_of(self._device)
+        return [one for one in its if self._only is None or one in self._only]
 
     async def _try(self, room: TopicId) -> None:
         try:

@@ -33,6 +33,8 @@ class Giving:
     ) -> None:
         self._driver, self._rules, self._files, self._tasks = driver, rules, files, tasks
         self._busy: set[bytes] = set()
+        # By device and room: where our stores ended at the first answer since the entry was dropped.
+        self.answered: dict[tuple[bytes, bytes], tuple[int, ...]] = {}
 
     def look(self) -> None:
         """Begin to answer the new questions."""
@@ -53,8 +55,10 @@ class Giving:
     async def _answer(self, ours: Inventory, device: bytes, name: bytes, question: bytes) -> None:
         with suppress(SidecarError):  # The other device then reports the group as incomplete.
             self._rules().require_writer()
-            is_sound = await ours.update()
+            await ours.update()
             has_handed = not question.endswith(ours.digest) and await self._hand_over(ours, device)
+            is_sound = await ours.update()  # It reads the handover, and what has come meanwhile.
+            self.answered.setdefault((device, ours.topic.topic_id), ours.ends)
             listed = await self._list_files(ours, EndpointId(device), question) if ours.files else b""
             answer = Answer(is_sound, has_handed, len(ours.opened), ours.digest, listed)
             self._rules().require_writer()

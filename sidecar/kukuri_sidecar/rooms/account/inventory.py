@@ -38,6 +38,11 @@ class Inventory(Scanner):
         """Equal on two devices that can read the same private messages."""
         return content_hash(b"".join(sorted(self.opened)))
 
+    @property
+    def ends(self) -> tuple[int, ...]:
+        """Changes with each message or write that the group's stores take."""
+        return tuple(one.store.last for one in self.copies.values())
+
     async def update(self) -> bool:
         """Read on to the end, and return whether all could be read."""
         for copy in self.copies.values():

@@ -25,7 +25,9 @@ from kukuri_sidecar.errors import (
     InvalidPeer,
     InvitationExpired,
     LastCopy,
+    MemberAbsent,
     ModeMismatch,
+    MoveIncomplete,
     NotPermitted,
     Removed,
     StorageError,
@@ -181,6 +183,44 @@ class AccountAddParams(Params):
 
     topic_id: Annotated[TopicIdText | None, Meta(description="A `local` or `offered` group.")] = None
     endpoint_id: Annotated[EndpointIdText | None, Meta(description="A `held` device.")] = None
+
+
+class AccountForgetParams(Params):
+    """Params of `account.forget`."""
+
+    topic_id: Annotated[TopicIdText, Meta(description="An `offered` or `waiting` group that is not joined.")]
+
+
+class AccountFinishMoveParams(Params):
+    """Params of `account.finish_move`."""
+
+    endpoint_id: Annotated[EndpointIdText, Meta(description="The new device.")]
+    without: Annotated[
+        list[TopicIdText],
+        Meta(description="The `incomplete` rooms that the user has agreed to leave behind on this device."),
+    ] = field(default_factory=list)
+    remove_blobs: Annotated[
+        bool, Meta(description="Also remove the files of the moved groups, as `blob.clear` does.")
+    ] = False
+    dry_run: Annotated[
+        bool, Meta(description="true: the new device fetches as usual, but this one leaves nothing.")
+    ] = False
+
+
+class AccountFinishMoveResult(Result):
+    """Result of `account.finish_move`."""
+
+    moved: Annotated[
+        list[TopicIdHex], Meta(description="The groups that the new device has whole, and this one leaves.")
+    ]
+    incomplete: Annotated[
+        list[TopicIdHex],
+        Meta(description="The rooms of which the new device may lack something. They stay on this one."),
+    ]
+    note: Annotated[
+        str | None, Meta(description="Why rooms are `incomplete`, and the warnings of the leaves.")
+    ]
+    notes: Notes
 
 
 class AccountLeaveParams(Params):
@@ -346,6 +386,47 @@ async def account_add(call: Call, params: AccountAddParams) -> AccountResult:
     else:
         raise invalid("topic_id", "exactly one of topic_id and endpoint_id is expected")
     return _shown(call)
+
+
+@rpc("account.forget", errors=(ModeMismatch, StorageError, UnknownTopic))
+async def account_forget(call: Call, params: AccountForgetParams) -> AccountResult:
+    """Stop listing a group that this device is not in. Its key stays, so `account.add` still enters it.
+
+    If this device has the group, the error is `mode_mismatch`.
+    """
+    await call.server.node.accounts.require().forget_room(read_topic_id(params.topic_id, "topic_id"))
+    return _shown(call)
+
+
+@rpc(
+    "account.finish_move",
+    errors=(
+        ModeMismatch,
+        *OUTSIDE_GROUP,
+        LastCopy,
+        MemberAbsent,
+        MoveIncomplete,
+        StorageError,
+        UnknownMember,
+        UnknownTopic,
+    ),
+    waits=True,
+)
+async def account_finish_move(call: Call, params: AccountFinishMoveParams) -> AccountFinishMoveResult:
+    """Erase the groups that a new device holds whole, and leave the account. It needs no unlock.
+
+    Call it on the old computer, after `account.fetch` on the new one, which must be online and fetches what
+    has come since. No other room is erased: unless `without` names it, the call fails with `move_incomplete`.
+    """
+    from kukuri_sidecar.rooms.leaving.moving import Move
+
+    node, device = call.server.node, read_endpoint_id(params.endpoint_id)
+    without = {read_topic_id(one, f"without[{at}]") for at, one in enumerate(params.without)}
+    move = Move(node.leaving, node.groups, node.accounts.require(), device, remove_blobs=params.remove_blobs)
+    moved, incomplete, notes = await move.finish(without, dry_run=params.dry_run)
+    return AccountFinishMoveResult(
+        [one.hex() for one in moved], [one.hex() for one in incomplete], *noted(notes)
+    )
 
 
 @rpc("account.leave", errors=(ModeMismatch, LastCopy, StorageError), waits=True)

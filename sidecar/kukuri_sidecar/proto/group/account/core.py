@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.errors import (
     LimitReached,
+    ModeMismatch,
     NotAdmitted,
     NotPermitted,
     Removed,
@@ -24,12 +25,14 @@ from kukuri_sidecar.proto.group.account import home as homes
 from kukuri_sidecar.proto.group.account.driver import Driver, Plan
 from kukuri_sidecar.proto.group.account.entering import Entering
 from kukuri_sidecar.proto.group.account.paper import Paper
+from kukuri_sidecar.proto.group.account.status import Room
 from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Grant
 from kukuri_sidecar.proto.group.rehearsal import copy_of
 from kukuri_sidecar.wire.account import Ledger, binding
 from kukuri_sidecar.wire.group_log import Request, encode_record
+from kukuri_sidecar.wire.ids import ID_BYTES
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_topic import KEY_BYTES
 
@@ -190,8 +193,24 @@ class Account:
             with self._signing():  # Only the secret proves that the user asks, and not a thief.
                 self._entering.returning[room] = group.keys
         self.ledger.local.discard(room)
+        self.ledger.forgotten.discard(room)
         self._leaving.pop(room, None)
         self._set_state(survey, room, "waiting")
+
+    def forget(self, room: bytes) -> None:
+        """Decline a group and hide it, but keep its sealed keys. Raises UnknownTopic or ModeMismatch."""
+        survey, room = self._survey(), bytes(room)
+        if room not in survey.rooms:
+            raise UnknownTopic("neither the account nor this device has this group: see account.get")
+        if room in survey.groups:
+            raise ModeMismatch("this device still has the group: leave it first")
+        self._set_state(survey, room, "left")
+        self.obstacles.pop(room, None)
+        self.ledger.forgotten.add(room)
+
+    def is_forgotten(self, room: Room) -> bool:
+        """Return whether the host need not see a group. It must see one in which a thief may still be."""
+        return room.topic_id in self.ledger.forgotten and room.note is not status.UNREACHED
 
     def should_defer(self, room: bytes) -> bool:
         """Return whether a join by an invitation that needs approval should send no request."""
@@ -245,12 +264,15 @@ class Account:
         paper = self._paper
         survey = Survey(self._driver, self.home, self.ledger, paper)
         self._leaving = {room: one for room, one in self._leaving.items() if survey.groups.get(room) is one}
+        self.ledger.forgotten.difference_update(survey.groups)
         if survey.is_member:
             sharing.note_groups(survey, self._leaving, self._entering.returning)
         active = {one for one, standing in survey.devices.items() if standing == "active"}
         for room, group in survey.groups.items():
             group.keeps_person = room in self.ledger.rooms and bool(survey.present - {survey.own_id})
             group.kin = active if self.ledger.private_messages and survey.is_member else set()
+            persons = [key.value[:ID_BYTES] for key in survey.keys.get(room, ())]
+            group.can_borrow_key = bool(survey.is_member and group.own and group.own.person.key in persons)
             for key in survey.keys.get(room, ()):
                 if (
                     paper
@@ -278,7 +300,9 @@ class Account:
         if self._paper is None:
             if self.home.device.endpoint_id in self.ledger.removed:
                 raise Removed(status.REMOVED)
-            raise NotPermitted("the account is locked: call account.unlock first", needs="recovery")
+            raise NotPermitted(
+                "the account is locked: call account.unlock first", needs="recovery", locked=True
+            )
         size = len(self.home.log.entries)
         try:
             yield self._paper

@@ -1,0 +1,1 @@
+../../../packages/node/react_unlock.mjs
