@@ -1,7 +1,6 @@
 /** Runs in a project of the React template: a third tab becomes Ada's laptop, and is removed again. Then she moves to a fourth, and partly to a fifth. Pictures go into the project. */
 import assert from "node:assert/strict";
 import { rmSync, writeFileSync } from "node:fs";
-import { isDeepStrictEqual } from "node:util";
 
 import { createServer } from "vite";
 
@@ -37,13 +36,6 @@ async function link(old, oldName, profile, name, secret) {
   await page.locator("li", { hasText: /^This device active/ }).waitFor();
   await type(page, "Your secret, to add, move or remove", secret);
   return page;
-}
-
-/** Waits until the old device has the setting that the new one wrote. */
-async function hearsOfMove(page, oldNode, newNode) {
-  const moved = await newNode.account.settings.get(`moved/${oldNode.id}`);
-  for await (const [entry] of oldNode.account.settings.watch({ prefix: `moved/${oldNode.id}`, signal: AbortSignal.timeout(60_000) })) if (isDeepStrictEqual(entry?.value, moved)) break;
-  await page.reload(); // The page may hear of the setting later than this script.
 }
 
 try {
@@ -105,7 +97,7 @@ try {
   await sees(laptop, "You are not in this group. You were removed");
   await Promise.all([laptop.close(), ben.close()]);
 
-  // A move does not finish while the old device has something newer.
+  // A picture that is posted after the fetch comes along too.
   const fresh = await link(ada, "Desktop", "fresh", "New one", secret);
   await confirm(fresh, "Move from it", "Fetch everything");
   await sees(fresh, "Finish the move under Devices");
@@ -113,17 +105,7 @@ try {
   await click(ada, "Choir");
   await field(ada, "Picture").setInputFiles({ name: "rose.gif", mimeType: "image/gif", buffer: PICTURE });
   await ada.getByAltText("rose.gif").waitFor();
-  await click(ada, "Devices");
-  await confirm(ada, "Finish the move to New one", "Finish the move");
-  await sees(ada, "You have written here since");
-  await ada.screenshot({ path: "finish.png" });
-
-  // After a second fetch it does, and the picture that only the old device had has come along.
   const [adaNode, freshNode] = await Promise.all(["ada", "fresh"].map(nodeOf));
-  await click(fresh, "Dismiss");
-  await confirm(fresh, "Move from it", "Fetch everything");
-  await sees(fresh, "Finish the move under Devices");
-  await hearsOfMove(ada, adaNode, freshNode);
   await click(ada, "Garden");
   await click(ada, "Invite");
   await field(ada, "Invitation").waitFor();
@@ -139,7 +121,7 @@ try {
   await click(fresh, "Choir");
   await fresh.getByAltText("rose.gif").evaluate((image) => image.decode());
 
-  // A group with a file that can no longer be read stays, and so does the device, until the user gives the group up.
+  // A group with a file that can no longer be read stays on the old device, after a question that names it.
   const shed = await freshNode.create("Shed");
   writeFileSync("rake.txt", "behind the door");
   await shed.share("rake.txt", { copy: false });
@@ -148,21 +130,13 @@ try {
   const last = await link(fresh, "New one", "last", "Last one", secret);
   await last.locator("li", { hasText: /^New one active/ }).getByRole("button", { name: "Move from it" }).click();
   await answer(last, "Fetch everything");
-  for (const text of ["Some groups are incomplete", "Unreadable there: rake.txt"]) await sees(last, text);
-  await hearsOfMove(fresh, freshNode, await nodeOf("last"));
-  await freshNode.account.link(); // Leaving the account would end it.
-  const left = async () => [(await freshNode.remembered()).map(({ name }) => name), (await freshNode.account.get()).standing];
+  for (const text of ["Something is missing", "Unreadable there: rake.txt"]) await sees(last, text);
   await click(fresh, "Finish the move to Last one");
-  await sees(fresh, "It stays in the account");
+  await asks(fresh, "Shed: The new device may lack");
   await fresh.screenshot({ path: "partly.png" });
   await answer(fresh, "Finish the move");
   await sees(fresh, "still listed here have not moved");
-  assert.deepEqual(await left(), [["Shed"], "active"]);
-  await click(fresh, "Give up the incomplete groups");
-  await fresh.getByRole("dialog").getByRole("listitem").first().waitFor();
-  await answer(fresh, "Leave the account");
-  await field(fresh, "Name of this device").waitFor();
-  assert.deepEqual(await left(), [["Shed"], null]);
+  assert.deepEqual([(await freshNode.remembered()).map(({ name }) => name), (await freshNode.account.get()).standing], [["Shed"], null]);
   await freshNode.setOffline(true);
   await click(last, "Choir");
   await last.getByAltText("rose.gif").evaluate((image) => image.decode());

@@ -17,7 +17,7 @@ from peers.sidecar import ROOT
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 SCREENSHOTS = ROOT / ".cache/template"
-STORIES = ("admin", "member", "using", "unsaved", "leave", "upload", "pictures")
+STORIES = ("admin", "member", "using", "unsaved", "leave", "upload", "move", "pictures")
 MAX_PICTURE_BYTES = 100_000
 
 
@@ -64,6 +64,10 @@ def test_leaving_asks_only_if_something_would_be_lost(project: Path) -> None:
 
 def test_a_picture_says_that_it_is_not_sent_yet(project: Path) -> None:
     run(project, "upload_page.mjs")
+
+
+def test_a_move_loses_nothing_and_leaves_no_dead_end(project: Path) -> None:
+    run(project, "move_page.mjs")
 
 
 def test_the_page_says_when_nothing_can_be_saved(project: Path, tmp_path, monkeypatch) -> None:

@@ -1,5 +1,5 @@
 import { userMessage } from "kukuri-sidecar/page";
-import { useAccount, useRooms } from "kukuri-sidecar/react";
+import { AskToUnlock, useAccount, useRooms } from "kukuri-sidecar/react";
 import { useEffect, useState } from "react";
 
 import { Chat } from "./chat/Chat";
@@ -57,7 +57,7 @@ export function App({ node }: { node: Connection }) {
   if (pasted && (hasAccount || chosen !== "devices")) setPasted("");
 
   return (
-    <>
+    <AskToUnlock node={node}>
       <Menu title={TITLE} rooms={rooms} chosen={chosen} onChoose={choose} />
       <div className="pane">
         <Unsaved node={node} />
@@ -67,6 +67,6 @@ export function App({ node }: { node: Connection }) {
           <Devices node={node} room={rooms[0]} pasted={pasted} hidden={chosen !== "devices"} />
         </Notices>
       </div>
-    </>
+    </AskToUnlock>
   );
 }

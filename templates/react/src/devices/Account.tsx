@@ -4,10 +4,11 @@ import { Button, Form, useAccount } from "kukuri-sidecar/react";
 import type { Connection } from "../model";
 import { Copy } from "../shared/Copy";
 import { useLeave } from "../shared/leave";
-import { wordsOf } from "../shared/notes";
 import { Points } from "../shared/Points";
 import { useTellNotes } from "../shared/tell";
 import { Device } from "./Device";
+import { OtherGroups } from "./OtherGroups";
+import { useAccountWords } from "./words";
 
 type Props = {
   node: Connection;
@@ -20,6 +21,7 @@ type Props = {
 export function Account({ node, info, link, onLink, onUnlock }: Props) {
   const { standing, unlocked, devices, notes } = info;
   const account = useAccount(node);
+  const wordsOf = useAccountWords(node);
   const tellNotes = useTellNotes();
   const { preview, leave } = useLeave();
 
@@ -77,6 +79,7 @@ export function Account({ node, info, link, onLink, onUnlock }: Props) {
           onSave={onUnlock}
         />
       )}
+      {standing === "active" && <OtherGroups node={node} info={info} />}
       <Button ask={askLeave} answers={{ yes: "Leave the account" }} action={leaveAccount}>
         Leave the account
       </Button>
