@@ -22,7 +22,8 @@ from random import Random
 import anyio
 from archive_messages import keys_of
 from archive_stores import add_to_store
-from everyday_calls import CASES, HOSTS, compare
+from everyday_calls import HOSTS, compare
+from everyday_list import CASES
 from host import cpu_seconds
 from rows import Row, median, table
 

@@ -1,0 +1,150 @@
+"""How everyday_calls.py gives a host its orders, and reads the CPU time of all its processes."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from everyday_cases import TEXT
+from everyday_friend import Friend
+from host import cpu_seconds
+from kukuri_client import Room
+
+from peers.sidecar import DEADLINE_S
+
+TURNS, SETTLE_S = 3, 0.03
+Process = subprocess.Popen[str]
+
+
+def family(pid: int) -> Iterator[int]:
+    yield pid
+    for listed in Path(f"/proc/{pid}/task").glob("*/children"):
+        with suppress(OSError):  # The thread has ended.
+            for child in listed.read_text().split():
+                yield from family(int(child))
+
+
+class Host:
+    """A process of everyday_hosts.py or everyday_hosts.mjs."""
+
+    def __init__(self, process: Process) -> None:
+        self._process = process
+        self._empty_ms = 0.0
+
+    def wait(self) -> str:
+        assert self._process.stdout
+        if not (line := self._process.stdout.readline()):
+            raise EOFError("a host has ended")
+        return line
+
+    def prepare(self, name: str, size: int) -> bool:
+        """Return whether this interface offers the case."""
+        print(json.dumps([name, size]), file=self._process.stdin, flush=True)
+        return bool(json.loads(self.wait()))
+
+    def run(self, repeats: int) -> None:
+        self.prepare("run", repeats)
+
+    def calibrate(self) -> None:
+        """Learn what an order costs that makes no call."""
+        self.wait()
+        self.prepare("ping", 0)
+        self.run(300)  # This warms up the compilers of JavaScript.
+        self._empty_ms = min(self._run_ms(0) for _ in range(2 * TURNS))
+
+    def cpu_ms(self, repeats: int) -> float:
+        return (self._run_ms(repeats) - self._empty_ms) / repeats
+
+    def _run_ms(self, repeats: int) -> float:
+        before = self._cpu_s()
+        self.run(repeats)
+        time.sleep(SETTLE_S)  # Saving and the last events come after the answer.
+        return 1000 * sum(spent - before.get(pid, 0) for pid, spent in self._cpu_s().items())
+
+    def _cpu_s(self) -> dict[int, float]:
+        spent = {}
+        for pid in family(self._process.pid):
+            with suppress(OSError):  # The process has ended.
+                spent[pid] = cpu_seconds(pid)
+        return spent
+
+
+class Terminal(Host):
+    """``chat`` between two pipes. It makes a group in a further process, which ``chat`` starts."""
+
+    def __init__(self, chat: Callable[..., Process], friend: Friend, group: Room) -> None:
+        self._chat, self._friend, self._group = chat, friend, group
+        self._guest = chat(str(group.invite()))
+        self._crowds: dict[int, tuple[Process, str, str]] = {}
+        super().__init__(self._guest)
+        self._operation: Callable[[], object] = partial(self._hear, 1)
+
+    def calibrate(self) -> None:
+        self.run(1)
+
+    def prepare(self, name: str, size: int) -> bool:
+        if name in ("sends", "hear"):
+            self._process = self._guest
+            self._operation = partial(self._hear if name == "hear" else self._send, size)
+        elif name == "invite":
+            self._own_group(0)
+            self._operation = partial(self._type, "/invite", "this lets in")
+            self.run(size)
+        elif name == "hide":
+            _, group_id, person = self._own_group(1)
+            self._friend.say(group_id, size)
+            for _ in range(size):
+                self._read(TEXT)
+            self._operation = partial(self._toggle, person, "/hide", "are hidden", "/unhide", "shown again")
+        elif name in ("people", "read_only", "admit"):
+            self._crowds[size] = self._crowds.get(size) or self._own_group(size)
+            self._process, group_id, person = self._crowds[size]
+            self._operation = {
+                "people": lambda: [self._type("/people", "devices:"), *map(self._read, ["devices:"] * size)],
+                "read_only": partial(self._toggle, person, "/read-only", "is read", "/writable", "can write"),
+                "admit": lambda: self._type(f"/remove {self._let_in(group_id, size)}", "no longer in"),
+            }[name]
+        else:
+            return False
+        return True
+
+    def run(self, repeats: int) -> None:
+        for _ in range(repeats):
+            self._operation()
+
+    def _read(self, text: str) -> str:
+        while text not in (line := self.wait()):
+            pass
+        return line
+
+    def _type(self, line: str, answer: str) -> str:
+        print(line, file=self._process.stdin, flush=True)
+        return self._read(answer)
+
+    def _toggle(self, person: str, do: str, done: str, undo: str, undone: str) -> None:
+        self._type(f"{do} {person}", done)
+        self._type(f"{undo} {person}", undone)
+
+    def _let_in(self, group_id: str, number: int) -> str:
+        return self._friend.enter(number, group_id, self._type("/invite", "this lets in").split()[-1])
+
+    def _own_group(self, guests: int) -> tuple[Process, str, str]:
+        self._process, name = self._chat("garden", "--group"), os.urandom(8).hex()
+        return self._process, name, [*(self._let_in(name, at) for at in range(guests)), ""][0]
+
+    def _hear(self, size: int) -> None:
+        self._friend.talk(self._group, size, last := os.urandom(8).hex())
+        self._read(last)
+
+    def _send(self, size: int) -> None:
+        heard, last = self._group.messages(), os.urandom(8).hex()
+        print(*[TEXT] * (size - 1), last, sep="\n", file=self._process.stdin, flush=True)
+        while last not in str(heard.get(DEADLINE_S).data):
+            pass
+        heard.close()
