@@ -117,6 +117,11 @@ def test_sums_of_any_ranges_follow_inserts_and_deletions(rng, monkeypatch, step_
         parts = [[one for one in every if low <= one < high] for low, high in pairwise(bounds)]
         found = [(count, total % SUM_MODULUS) for count, total in store.sums(Kind.MESSAGE, bounds)]
         assert found == [(len(part), sum(map(term_of, part)) % SUM_MODULUS) for part in parts]
+        for low in (b"", *bounds, END):
+            assert store.count_from(Kind.MESSAGE, low) == sum(low <= one for one in every)
+    monkeypatch.setattr(store, "commit", lambda: None)  # The next row stays unsaved.
+    store.add(Kind.MESSAGE, position(6, 1), b"x", 0)
+    assert store.count_from(Kind.MESSAGE, b"") == len(every) + 1
 
 
 def test_sums_follow_the_removal_of_the_newest_row(monkeypatch):

@@ -12,7 +12,7 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.storage.database import ERRORS, Database, Values, in_bulk
 from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.proto.history.limits import MAX_MESSAGES, HistoryLimits
-from kukuri_sidecar.proto.history.store import OUR_RETRACTION, Row
+from kukuri_sidecar.proto.history.store import END, OUR_RETRACTION, Row
 from kukuri_sidecar.rooms.history.acked import Acked, Edges
 from kukuri_sidecar.rooms.history.files import HOLDERS, SENT
 from kukuri_sidecar.rooms.history.ledger import (
@@ -396,6 +396,15 @@ class HistoryStore(SqlStore):
             return [(0, 0)] * (len(bounds) - 1)
         return self.at_once(
             lambda: sums.sums(self._query, kind, bounds, self._unsaved_positions(kind, low, high))
+        )
+
+    def count_from(self, kind: int, low: bytes) -> int:
+        """Return the count that ``sums`` would from ``low`` on, without hashing anything."""
+        self.commit()
+        if self._is_empty:
+            return 0
+        return self.at_once(
+            lambda: sums.count_from(self._query, kind, low) + len(self._unsaved_positions(kind, low, END))
         )
 
     @property

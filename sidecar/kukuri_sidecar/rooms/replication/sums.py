@@ -31,6 +31,8 @@ _JOINED = (
 _BLOCK_AT = "SELECT start, count, sum FROM blocks WHERE kind = ? AND start <= ? ORDER BY start DESC LIMIT 1"
 _BLOCKS_IN = "SELECT start, count, sum FROM blocks WHERE kind = ? AND start > ? AND start < ? ORDER BY start"
 _NEXT_START = "SELECT min(start) FROM blocks WHERE kind = ? AND start > ?"
+_LATER_BLOCKS = "SELECT min(start), total(count) FROM blocks WHERE kind = ? AND start > ?"
+_COUNT = "SELECT count(*) FROM entries WHERE kind = ? AND position >= ? AND position < ?"
 _NTH_LAST = "SELECT position FROM entries WHERE kind = ? ORDER BY position DESC LIMIT 1 OFFSET ?"
 
 
@@ -78,6 +80,12 @@ def sums(query: Query, kind: int, bounds: Sequence[bytes], unsaved: list[bytes])
         counts[part] += 1
         totals[part] += term_of(position)
     return list(zip(counts, totals, strict=True))
+
+
+def count_from(query: Query, kind: int, low: bytes) -> int:
+    """Return the number of saved entries from ``low`` on. Only the first block's rows are counted."""
+    end, later = query(_LATER_BLOCKS, (kind, low))[0]
+    return int(later + query(_COUNT, (kind, low, end or END))[0][0])
 
 
 def split(query: Query, kind: int, low: bytes, high: bytes, unsaved: list[bytes]) -> list[bytes]:

@@ -97,6 +97,18 @@ async def test_the_index_spares_reading_and_a_scan_can_be_cancelled(room):
     assert scope.cancelled_caught
 
 
+async def test_asking_whether_one_message_is_unread_reads_few_of_the_others(room, monkeypatch):
+    monkeypatch.setattr(index_lookup, "STEP_ROWS", 8)
+    ids = [room.write(DOGS, author=1) for _ in range(300)]
+    assert await room.count(unread="") == len(ids)
+    store, before = room.history.store, room.history.store.work
+    assert numbers(await room.call("topic.history", around=ids[290], limit=1, unread="")) == [291]
+    assert store.work - before < len(ids) // 2
+    await room.call("topic.mark_read", up_to=ids[289])
+    for limit in (1, 7, 8, 64):
+        assert await room.walk(unread="", limit=limit) == [*range(291, 301)]
+
+
 async def test_many_filtered_cursors_read_a_burst_once(room):
     await room.join(())
     cursors = [room.follow(where={"channel": at}) for at in range(50)]

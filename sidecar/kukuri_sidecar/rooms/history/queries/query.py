@@ -87,7 +87,7 @@ class Query:
         yield from self.ready()
         if self._wanted.folded:
             yield from self.indexed()
-        self._start = max(self._store.start(), (yield from self._first_unread()))
+        self._start = max(self._store.start(), (yield from self._first_unread(pivot, limit)))
         share = limit // (older + newer) + 2
         sides = (
             self.matches(b"", pivot, share if older else 1, ascending=False),
@@ -210,14 +210,21 @@ class Query:
             after = rows[-1].arrival
             yield rows
 
-    def _first_unread(self) -> Steps[bytes]:
-        """Return a bound below which nothing is unread. A page would otherwise read on to the beginning."""
+    def _first_unread(self, pivot: bytes, limit: int) -> Steps[bytes]:
+        """Return a bound below which nothing is unread. A page would otherwise read on to the beginning.
+
+        If the first batch has more than ``limit`` matches below ``pivot``, the page needs no bound.
+        """
         if not isinstance(name := self._wanted.unread, str) or not (lookup := (yield from self.indexed())):
             return b""
         times: list[int] = []
         marks, start_ms = self._history.part(ReadMarks), time_of(self._store.start())
-        for found in marks.unread_rows(lookup, self._wanted, name, start_ms):
+        all_match = self._wanted == Filter(unread=name, folded=self._wanted.folded)
+        for number, found in enumerate(marks.unread_rows(lookup, self._wanted, name, start_ms)):
             times += (time_ms for time_ms, _ in found)
+            # A longer search is finished, as the next one then skips what it has found to be read.
+            if all_match and number == 0 and sum(one < time_of(pivot) for one in times) > limit:
+                return b""
             yield from self.breathe()
             if len(times) > FEW_UNREAD or not self.still_has(lookup):
                 return b""
