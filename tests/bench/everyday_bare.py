@@ -59,8 +59,8 @@ class Bare:
             self._open -= 1
             assert "error" not in message, message
         elif (event := message["params"]).get("kind") == "message":
-            data = from_b64(event["payload_b64"])
-            self.entries.setdefault(event["cursor"], deque(maxlen=10_000)).append(data)
+            entry = SimpleNamespace(id=event["message_id"], data=from_b64(event["payload_b64"]))
+            self.entries.setdefault(event["cursor"], deque(maxlen=10_000)).append(entry)
         elif event["type"] == "topic.member":
             self.members.setdefault(event["topic_id"], {})[event["endpoint_id"]] = event["state"]
         elif event["type"] == "state.changed":
@@ -209,8 +209,9 @@ class BareRoom:
     def mark_read(self, mark: str) -> None:
         self._call("topic.mark_read", mark=mark)
 
-    def request(self, member: str, name: str, data: object) -> Any:
-        told = self._call("topic.request", endpoint_id=member, name=name, payload_b64=to_b64(data))
+    def request(self, member: str, name: str, data: object, timeout_s: int = 30) -> Any:
+        params = {"payload_b64": to_b64(data), "timeout_ms": 1000 * timeout_s}
+        told = self._call("topic.request", endpoint_id=member, name=name, **params)
         return from_b64(told["payload_b64"])
 
     def history(self, **params: object) -> list[Any]:
@@ -220,11 +221,21 @@ class BareRoom:
         cursor = self._call("topic.follow", name="own", **params)["cursor"] if params else self._cursor
         return self._take(cursor)
 
+    def notifications(self) -> Iterator[Any]:
+        """Marks can come late, so a host asks about each message before it shows one."""
+
+        def is_unread(message: Any) -> bool:
+            self._call("topic.sync", timeout_ms=3000)
+            return bool(self.history(around=message.id, limit=1, unread=""))
+
+        loop = self.messages(unread="", folded=True)
+        return (message for message in loop if is_unread(message))
+
     def _take(self, cursor: int) -> Iterator[Any]:
         while True:
             while not self._node.entries.get(cursor):
                 self._node.read()
-            yield SimpleNamespace(data=self._node.entries[cursor].popleft())
+            yield self._node.entries[cursor].popleft()
 
     def add(self, data: bytes, **params: object) -> Json:
         added = self._call("blob.add", data_b64=b64encode(data).decode(), **params)

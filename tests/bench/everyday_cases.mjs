@@ -16,9 +16,9 @@ export async function enter(node, { friend, folder }, load) {
   /** They take long to gather, so they stay. @type {Map<number, [any, string]>} */
   const crowds = new Map();
   let numbers = 0;
-  const ask = (/** @type {string} */ name, /** @type {unknown[]} */ ...data) => group.request(friend.id, name, data);
-  /** Resolves to the person of this one of the friend's guests. */
-  const letIn = async (/** @type {any} */ room, /** @type {number} */ number) => ask("enter", number, room.id, await room.invite());
+  const ask = (/** @type {string} */ name, /** @type {unknown[]} */ ...data) => group.request(friend.id, name, data, { timeoutMs: Infinity });
+  /** Invites so many of the friend's guests, and resolves to the person of the first. */
+  const letIn = async (/** @type {any} */ room, /** @type {number} */ first, uses = 1) => ask("enter", first, room.id, Array(uses).fill(await room.invite({ uses })));
 
   function randomBytes(/** @type {number} */ size) {
     const bytes = new Uint8Array(size);
@@ -54,12 +54,10 @@ export async function enter(node, { friend, folder }, load) {
 
   /** Returns a group with so many others, and one of those. @param {number} size @returns {Promise<[any, string]>} */
   async function crowd(size) {
-    const known = crowds.get(size);
-    if (known) return known;
-    const [room, people] = [await node.create(`crowd ${size}`, { names: true }), []];
-    for (const at of range(size)) people.push(await letIn(room, at));
-    crowds.set(size, [room, people[0]]);
-    return [room, people[0]];
+    const room = crowds.get(size)?.[0] ?? (await node.create(`crowd ${size}`, { names: true }));
+    const person = crowds.get(size)?.[1] ?? (await letIn(room, 0, size));
+    crowds.set(size, [room, person]);
+    return [room, person];
   }
 
   /** Returns a group with so many messages of one guest, and that guest. @param {number} size */

@@ -15,6 +15,7 @@ from kukuri_client import Kukuri, aio
 
 Operation = Callable[[], Any]
 TEXT = "The roses by our old gate need more water"
+LONGEST_S = 300  # The friend gathers the guests of one host after the other.
 
 
 def records(size: int) -> list[Json]:
@@ -67,18 +68,18 @@ class Cases:
         return self._rooms[-1]
 
     def _ask(self, name: str, *data: object) -> Any:
-        return done(self._group.request(self._friend["id"], name, data))
+        return done(self._group.request(self._friend["id"], name, data, timeout_s=LONGEST_S))
 
-    async def _let_in(self, room: Any, number: int) -> str:
-        """Return the person of this one of the friend's guests."""
-        return str(await self._ask("enter", number, room.id, await done(room.invite())))
+    async def _let_in(self, room: Any, first: int, count: int = 1) -> str:
+        """Invite so many of the friend's guests, and return the person of the first."""
+        invitation = await done(room.invite(uses=count))
+        return str(await self._ask("enter", first, room.id, [invitation] * count))
 
     async def _crowd(self, size: int) -> tuple[Any, str]:
         """Return a group with so many others, and one of those."""
         if size not in self._crowds:
             room = await done(self._node.create(f"crowd {size}", names=True))
-            people = [await self._let_in(room, at) for at in range(size)]
-            self._crowds[size] = room, people[0]
+            self._crowds[size] = room, await self._let_in(room, 0, size)
         return self._crowds[size]
 
     async def _heard(self, size: int) -> tuple[Any, str]:
@@ -292,7 +293,7 @@ class Cases:
 
     async def notifications(self, size: int) -> Operation:
         if self._is_bare:
-            return self._hearing(size, self._group.messages(unread="", folded=True), lambda one: one.data)
+            return self._hearing(size, self._group.notifications(), lambda one: one.data)
         return self._hearing(size, self._node.notifications(), lambda one: one[1].data)
 
     async def set_many(self, size: int) -> Operation:
@@ -367,10 +368,11 @@ class Cases:
         return await self.watch(size) if self._is_bare else None
 
     async def table(self, size: int) -> Operation | None:
-        return (await self._filled(5 * size)).list if self._is_bare else None
+        """A row of five cells takes six keys."""
+        return (await self._filled(6 * size)).list if self._is_bare else None
 
     async def cell(self, size: int) -> Operation | None:
-        return await self.watch(5 * size) if self._is_bare else None
+        return await self.watch(6 * size) if self._is_bare else None
 
     async def people(self, size: int) -> Operation | None:
         return (await self._crowd(size))[0].people if self._is_bare else None

@@ -55,7 +55,7 @@ class Host:
         """Learn what an order costs that makes no call."""
         self.wait()
         self.prepare("ping", 0)
-        self.run(300)  # This warms up the compilers of JavaScript.
+        self.run(3000)  # JavaScript's compilers take so many calls to warm up.
         self._empty_ms = min(self._run_ms(0) for _ in range(2 * TURNS))
 
     def cpu_ms(self, repeats: int) -> float:
@@ -94,7 +94,7 @@ class Terminal(Host):
             self._operation = partial(self._hear if name == "hear" else self._send, size)
         elif name == "invite":
             self._own_group(0)
-            self._operation = partial(self._type, "/invite", "this lets in")
+            self._operation = self._invite
             self.run(size)
         elif name == "hide":
             _, group_id, person = self._own_group(1)
@@ -131,12 +131,17 @@ class Terminal(Host):
         self._type(f"{do} {person}", done)
         self._type(f"{undo} {person}", undone)
 
-    def _let_in(self, group_id: str, number: int) -> str:
-        return self._friend.enter(number, group_id, self._type("/invite", "this lets in").split()[-1])
+    def _let_in(self, group: str, number: int) -> str:
+        return self._friend.enter(number, group, [self._invite()])
+
+    def _invite(self) -> str:
+        return self._type("/invite", "this lets in").split()[-1]
 
     def _own_group(self, guests: int) -> tuple[Process, str, str]:
+        """Return a new chat, the friend's name for its group, and the person of a guest."""
         self._process, name = self._chat("garden", "--group"), os.urandom(8).hex()
-        return self._process, name, [*(self._let_in(name, at) for at in range(guests)), ""][0]
+        invitations = [self._invite() for _ in range(guests)]
+        return self._process, name, self._friend.enter(0, name, invitations) if guests else ""
 
     def _hear(self, size: int) -> None:
         self._friend.talk(self._group, size, last := os.urandom(8).hex())

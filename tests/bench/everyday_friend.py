@@ -44,7 +44,7 @@ class Friend:
         self.id = self._node.id
         self._guests: list[Kukuri] = []
         self._rooms: dict[str, dict[int, Room]] = {}  # by group and guest
-        self._starting = threading.Lock()
+        self._entering = threading.Lock()
         self._echo = stack.enter_context(ThreadingTCPServer(("127.0.0.1", 0), Echo))
         self._echo.daemon_threads = True
         threading.Thread(target=self._echo.serve_forever, daemon=True).start()
@@ -68,12 +68,17 @@ class Friend:
         publish(self._node, group, [TEXT] * (size - 1))
         publish(self._node, group, [last])
 
-    def enter(self, number: int, group: str, invitation: str) -> str:
-        """Have a guest join, and return its person."""
-        with self._starting:
-            while len(self._guests) <= number:
-                self._guests.append(self._stack.enter_context(self._open(ephemeral=True)))
-        rooms = self._rooms.setdefault(group, {})
+    def enter(self, first: int, group: str, invitations: list[str]) -> str:
+        """Have a guest use each invitation, all at once. Return the person of the first."""
+        end = first + len(invitations)
+        with self._entering, ThreadPoolExecutor(end) as threads:
+            for guest in threads.map(lambda _: self._open(ephemeral=True), range(len(self._guests), end)):
+                self._guests.append(self._stack.enter_context(guest))
+            join = partial(self._join, self._rooms.setdefault(group, {}))
+            people = list(threads.map(join, invitations, range(first, end)))
+        return people[0]
+
+    def _join(self, rooms: dict[int, Room], invitation: str, number: int) -> str:
         if number in rooms:
             rooms[number].leave(discard=True)
         room = rooms[number] = self._guests[number].join(invitation)
