@@ -6,7 +6,7 @@ import subprocess
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
-from queue import SimpleQueue
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from kukuri_client import launch
@@ -16,6 +16,7 @@ from kukuri_client.forks import Owner, keep_from_children
 from kukuri_client.keep import KeptSidecar
 from kukuri_client.launch import GRACE_S, Args, Command
 from kukuri_client.logs import Log, forward
+from kukuri_client.outbox import Outbox
 from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.session import ENDING_S, TIMEOUT_S, Request, Session, timeout_of
@@ -51,10 +52,11 @@ class Sidecar:
         self._owner = Owner()
         self._owner.claim()
         keep_from_children(self._process)
-        self._outbox: SimpleQueue[bytes | None] = SimpleQueue()  # None closes the sidecar's stdin
+        assert self._process.stdin is not None
+        self._outbox = Outbox(self._process.stdin)
         self._session = Session(self._outbox.put)
         self._reader = _start_thread(self._read)
-        self._threads = [self._reader, _start_thread(self._write)]
+        self._threads = [self._reader, _start_thread(self._outbox.serve)]
         if log is not None:
             self._threads.append(_start_thread(lambda: self._read_log(log)))
 
@@ -169,19 +171,12 @@ class Sidecar:
         patch: Patch | None = None,
     ) -> Any:
         self._owner.require()
-        answered = threading.Event()
-        request = Request(method, params, answered.set, feed, patch=patch)
+        unanswered = threading.Lock()  # An Event would cost several times as much.
+        unanswered.acquire()
+        request = Request(method, params, unanswered.release, feed, patch=patch)
         with self._session.calling(request):
-            interruptibly(answered.wait, timeout_s)
+            interruptibly(partial(unanswered.acquire, True), timeout_s)
             return request.outcome(timeout_s)
-
-    def _write(self) -> None:
-        assert self._process.stdin is not None
-        # A broken pipe means that the process has exited, which `_read` reports.
-        with suppress(OSError), self._process.stdin as pipe:
-            while line := self._outbox.get():
-                pipe.write(line)
-                pipe.flush()
 
     def _read(self) -> None:
         assert self._process.stdout is not None

@@ -184,7 +184,7 @@ class Session:
         number = message["params"].get("subscription") if message["method"].startswith("events.") else None
         if isinstance(number, int) and number > self.offset:
             message["params"] = {**message["params"], "subscription": number - self.offset}
-        self._write(json.dumps({"jsonrpc": "2.0", **message}, default=_not_json).encode() + b"\n")
+        self._write(_ENCODER.encode({"jsonrpc": "2.0", **message}).encode() + b"\n")
 
     def _answer(self, request: Request, response: Json) -> None:
         told = response.get("error")
@@ -301,3 +301,6 @@ def _not_json(value: object) -> NoReturn:
     is_binary = isinstance(value, (bytes, bytearray, memoryview))
     advice = "pass base64.b64encode(data).decode(), or use a room" if is_binary else "pass a JSON value"
     raise TypeError(f"params cannot hold {type(value).__name__}: {advice}")
+
+
+_ENCODER = json.JSONEncoder(default=_not_json)  # With an option, `json.dumps` makes one for each call.

@@ -41,4 +41,4 @@ class Waiters:
     def until(self, poll: Callable[[], T], timeout_s: float | None) -> T:
         """Return the first truthy result of ``poll``, or a falsy result after the time-out."""
         with self._changed:
-            return interruptibly(partial(self._changed.wait_for, poll), timeout_s)
+            return poll() or interruptibly(partial(self._changed.wait_for, poll), timeout_s)
