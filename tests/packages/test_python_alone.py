@@ -114,3 +114,16 @@ def test_lower_limits_delete_only_with_discard_which_a_crash_does_not_repeat(ope
     crash(node, room)
     assert {"four", "five"} <= {one.data for one in room.history().messages}
     assert room.settings.history["max_messages"] == 9
+
+
+def test_set_me_is_one_call_and_lasts_through_a_restart(open_node, monkeypatch):
+    node = open_node("ada")
+    room, methods, call = node.join("me", me={"name": "Ada"}), [], node.sidecar._call
+    monkeypatch.setattr(
+        node.sidecar, "_call", lambda method, **params: methods.append(method) or call(method, **params)
+    )
+    room.set_me({"name": "Adele"})
+    assert [one for one in methods if one != "ping"] == ["topic.join"]
+    assert [one.state for one in room.members] == [{"name": "Adele"}]
+    crash(node, room)
+    assert room.me == {"name": "Adele"}

@@ -244,3 +244,19 @@ test("what is meant for one person does not go to everybody", LIMIT, async (t) =
   }
   assert.deepEqual([await room.count(), (await room.fileUsage()).files], [0, 0]);
 });
+
+test("setMe is one call, keeps the others in the list, and lasts through a restart", LIMIT, async (t) => {
+  const node = await open(t);
+  const ada = await node.join(t.name, { me: { name: "Ada" } });
+  const ben = await (await open(t)).join(await ada.invite(), { me: { name: "Ben" } });
+  await present(ada, "Ada,Ben");
+  const { mock } = t.mock.method(node.sidecar, "call");
+  await ada.setMe({ name: "Adele" });
+  assert.deepEqual(mock.calls.map(({ arguments: [method] }) => method).filter((method) => method !== "ping"), ["topic.join"]);
+  assert.equal(names(ada.members), "Adele,Ben");
+  await present(ben, "Adele,Ben");
+  const rejoined = when(ada, "rejoin");
+  killSidecar(node.sidecar.pid);
+  await rejoined;
+  assert.deepEqual(ada.me, { name: "Adele" });
+});
