@@ -93,7 +93,7 @@ class Terminal(Host):
             self._process = self._guest
             self._operation = partial(self._hear if name == "hear" else self._send, size)
         elif name == "invite":
-            self._own_group(0)
+            self._own_group(1)
             self._operation = self._invite
             self.run(size)
         elif name == "hide":
@@ -141,7 +141,7 @@ class Terminal(Host):
         """Return a new chat, the friend's name for its group, and the person of a guest."""
         self._process, name = self._chat("garden", "--group"), os.urandom(8).hex()
         invitations = [self._invite() for _ in range(guests)]
-        return self._process, name, self._friend.enter(0, name, invitations) if guests else ""
+        return self._process, name, self._friend.enter(0, name, invitations)
 
     def _hear(self, size: int) -> None:
         self._friend.talk(self._group, size, last := os.urandom(8).hex())
