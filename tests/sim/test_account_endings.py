@@ -278,6 +278,22 @@ async def test_a_group_that_waits_for_a_place_can_be_declined(town):
 
 
 @in_town
+async def test_declining_a_group_removes_the_files_of_an_earlier_stay(town):
+    ada, laptop = await gather(start(town), start(town, WAYS["no DHT"] | {"limits": {"topics": 1}}))
+    notes = await group(ada, "notes")
+    await ada.call("account.create")
+    await link(ada, laptop)
+    await shows(laptop, notes="in")
+    await laptop.call("blob.add", topic_id=notes, data_b64="aGk=")
+    await laptop.call("topic.leave", topic_id=notes, discard=True)
+    await group(laptop, "diary")
+    await laptop.call("account.add", topic_id=notes)
+    assert len((await laptop.call("blob.list"))["blobs"]) == 1
+    await laptop.call("topic.leave", topic_id=notes, remove_blobs=True)
+    assert (await laptop.call("blob.list"))["blobs"] == []
+
+
+@in_town
 async def test_a_write_of_the_settings_looks_at_no_group(town, monkeypatch):
     ada, laptop, _, _ = await alone(town)
     store, looks = await get(ada, "store"), []
