@@ -1199,6 +1199,21 @@ export interface GroupInvitation {
   heard: boolean;
   /** true: it only lets people ask the admins. It never runs out, and `uses` and `expires_at_ms` have their largest values. */
   approval: boolean;
+  /** Unix time in milliseconds at which this device made it; null on others. */
+  made_at_ms: number | null;
+  /** Unix time in milliseconds at which this device first had it, so it is at least that old. null: that was before version 0.11.0. */
+  seen_at_ms: number | null;
+  /** true: it is withdrawn, but no other device or keeper is known to have heard of that. The other members still honour it, so this node should stay online. */
+  withdrawal_unheard: boolean;
+  /** The devices that it has admitted although it was withdrawn, as the two members had not heard of each other's act. They are in doubt until an admin decides. Empty with `approval`. */
+  used_late_by: Array<string>;
+}
+
+/** The result of `group.invitations` may have changed, whoever has caused it. An expiry is not told. */
+export interface GroupInvitationsChangedEvent {
+  type: "group.invitations_changed";
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
 }
 
 /** Params of `group.invitations`. */
@@ -2585,6 +2600,8 @@ export interface StateGetParams {
   key: string;
   /** true: answer at once with what has arrived, even before this device's first catch-up. Default: false. */
   partial?: boolean;
+  /** Also read a personal key of a person whom an admin has hidden, for review. Default: false. */
+  with_hidden?: boolean;
 }
 
 /** Result of `state.get`. If the key has no value, the value, author and time are null. */
@@ -3804,7 +3821,7 @@ export interface UnsentFileInfo {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicRefusedEvent | TopicCaughtUpEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupLateEvent | GroupDoubtEvent | GroupJoinRequestEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicRefusedEvent | TopicCaughtUpEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupInvitationsChangedEvent | GroupLateEvent | GroupDoubtEvent | GroupJoinRequestEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {

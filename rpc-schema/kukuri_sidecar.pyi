@@ -1110,6 +1110,20 @@ class GroupInvitation(TypedDict, total=False):
     """false: no other device or keeper is known to have heard of it, so this node should stay online. See `group.heard`."""
     approval: Required[bool]
     """true: it only lets people ask the admins. It never runs out, and `uses` and `expires_at_ms` have their largest values."""
+    made_at_ms: Required[int | None]
+    """Unix time in milliseconds at which this device made it; null on others."""
+    seen_at_ms: Required[int | None]
+    """Unix time in milliseconds at which this device first had it, so it is at least that old. null: that was before version 0.11.0."""
+    withdrawal_unheard: Required[bool]
+    """true: it is withdrawn, but no other device or keeper is known to have heard of that. The other members still honour it, so this node should stay online."""
+    used_late_by: Required[list[str]]
+    """The devices that it has admitted although it was withdrawn, as the two members had not heard of each other's act. They are in doubt until an admin decides. Empty with `approval`."""
+
+class GroupInvitationsChangedEvent(EventHeader, total=False):
+    """The result of `group.invitations` may have changed, whoever has caused it. An expiry is not told."""
+    type: Required[Literal["group.invitations_changed"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
 
 class GroupInvitationsParams(TypedDict, total=False):
     """Params of `group.invitations`."""
@@ -2387,6 +2401,8 @@ class StateGetParams(TypedDict, total=False):
     """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>`, or in a group the person `<id>`, can write the keys that begin with `~<id>/`."""
     partial: bool
     """true: answer at once with what has arrived, even before this device's first catch-up."""
+    with_hidden: bool
+    """Also read a personal key of a person whom an admin has hidden, for review."""
 
 class StateGetResult(TypedDict, total=False):
     """Result of `state.get`. If the key has no value, the value, author and time are null."""
@@ -3526,7 +3542,7 @@ class UnsentFileInfo(TypedDict, total=False):
     state: Required[Literal["alone", "no_room", "sending", "stalled", "unopened", "waiting"]]
     """`sending`: a peer is downloading it. `waiting`: it waits for its turn or its receipt. The others say why it is stuck. `alone`: nobody who may hold it is connected. `no_room`: it exceeds the neighbours' limits or disks. `unopened`: the neighbours take no spare copies, so one must open it. `stalled`: they have not answered, lack its message, or have failed to download it."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicRefusedEvent, TopicCaughtUpEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicRefusedEvent, TopicCaughtUpEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupInvitationsChangedEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload

@@ -32,6 +32,12 @@ function viewOf({ awaits_keys, people, join_requests, ...rest }) {
   };
 }
 
+function invitationOf(told) {
+  const { invitation_id: id, role, person, uses, used_by: usedBy, expires_at_ms: expiresAt, state, heard, approval } = told;
+  const { made_at_ms: madeAt, seen_at_ms: seenAt, withdrawal_unheard: withdrawalUnheard, used_late_by: usedLateBy } = told;
+  return { id, role, person, uses, usedBy, expiresAt, state, heard, approval, madeAt, seenAt, withdrawalUnheard, usedLateBy };
+}
+
 export class Group {
   view = { standing: null, person: null, role: null, has_person_key: false, people: [], keepers: [], joinRequests: [] };
   lastPerson = null; // stays after a removal, as the person's entries do
@@ -113,9 +119,7 @@ export class Group {
     let cursor = null;
     do {
       const page = await this.#node.inTopic("group.invitations", { cursor });
-      for (const { invitation_id: id, role, person, uses, used_by: usedBy, expires_at_ms: expiresAt, state, heard, approval } of page.invitations) {
-        all.push({ id, role, person, uses, usedBy, expiresAt, state, heard, approval });
-      }
+      all.push(...page.invitations.map(invitationOf));
       cursor = page.cursor;
     } while (cursor !== null);
     return all;

@@ -1,4 +1,5 @@
 /** The names of a group and of its people, which are kept in its state (docs/guides/names.md). */
+import { checkOptions } from "./options.mjs";
 import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 
 /** @import { RoomPerson } from "./rooms.d.cts" */
@@ -50,8 +51,8 @@ export class LastingNames {
   /**
    * `read` is a `state.get` that never joins again, as it runs during a join. `get` and `write` are those of the state.
    * @param {{
-   *   group: { view: { standing: string | null, people: RoomPerson[], hidden?: string[] }, admitted(): Promise<void> },
-   *   mine(): string, read(key: string): Promise<any>, get(key: string): Promise<any>, write(entries: object[]): Promise<unknown>,
+   *   group: { view: { standing: string | null, person: string | null, people: RoomPerson[], hidden?: string[] }, admitted(): Promise<void> },
+   *   mine(): string, read(key: string): Promise<any>, get(key: string, withHidden?: boolean): Promise<any>, write(entries: object[]): Promise<unknown>,
    *   renamed(name: string | null): void, changed(): void, accountName(): Promise<string | null>, isSynced(): Promise<boolean>,
    * }} room
    */
@@ -69,12 +70,13 @@ export class LastingNames {
     return this.#people.named;
   }
 
-  /** @param {string} id */
-  async nameOf(id) {
+  /** @param {string} id @param {{ withHidden?: boolean }} options */
+  async nameOf(id, options = {}) {
+    checkOptions("nameOf", options, ["withHidden"]);
     const person = /^[\s"'`]*([0-9a-f]{64})[\s"'`]*$/i.exec(id)?.[1].toLowerCase();
     if (!person) throw new TypeError("nameOf takes the id of a person, or outside a group that of a member");
-    const name = nameIn(await this.#room.get(keyOf(person)));
-    return this.#room.group.view.hidden?.includes(person) ? null : name; // A spammer's name may be spam too.
+    const name = nameIn(await this.#room.get(keyOf(person), options.withHidden));
+    return !options.withHidden && this.#room.group.view.hidden?.includes(person) ? null : name; // A spammer's name may be spam too.
   }
 
   /** @param {string | null} name */
@@ -89,9 +91,10 @@ export class LastingNames {
     await this.#write(() => NAME_KEY, name);
   }
 
-  /** Writes the account's new name, unless the person has a different one here. @param {string | null} before @param {string | null} name */
+  /** Writes the account's new name, unless the person has a different one here, or may not write. @param {string | null} before @param {string | null} name */
   async replace(before, name) {
-    if (!this.#isActive) return;
+    const { people, person } = this.#room.group.view;
+    if (!this.#isActive || people.some((one) => one.person === person && one.readOnly)) return;
     const present = await this.#ownName();
     if (present !== name && (present === null ? await this.#isCurrent() : present === before)) await this.#write(() => this.#ownKey, name);
   }

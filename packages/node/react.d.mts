@@ -4,7 +4,7 @@
  */
 import type { ComponentProps, ReactElement, ReactNode } from "react";
 
-import type { AccountInfo, CountOptions, FoldedMessage, Room, RoomEntry, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
+import type { AccountInfo, CountOptions, FoldedMessage, Room, RoomEntry, RoomInvitation, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
 import type { AccountActions, FileProgress, InRoom, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, UnreadFilters, WindowOptions } from "./stores.d.mts";
 import type { Binding } from "./tinybase.d.mts";
 
@@ -43,8 +43,10 @@ export declare function useMembers(room: MaybeRoom): Snapshot<readonly RoomMembe
 export declare function usePeople(room: MaybeRoom): Snapshot<readonly RoomPerson[]>;
 /** For an admin: who asks to get in. With `isFull`, further requests are turned away. */
 export declare function useJoinRequests(room: MaybeRoom): Snapshot<readonly RoomJoinRequest[], { isFull: boolean }>;
-/** The name of a group's person, also after a removal without hiding, or outside a group that of a member. It needs the option `names`. */
-export declare function useName(room: MaybeRoom, person: string | null | undefined): Snapshot<string | null>;
+/** A group's invitations, also used, expired and withdrawn ones, whoever has made them. */
+export declare function useInvitations(room: MaybeRoom): Snapshot<readonly RoomInvitation[]>;
+/** The name of a group's person, also after a removal, or outside a group that of a member. It needs the option `names`, and for a hidden person `withHidden`. */
+export declare function useName(room: MaybeRoom, person: string | null | undefined, options?: { withHidden?: boolean }): Snapshot<string | null>;
 /** Whether this device has caught up with the members that are online. It needs `history` or `state`. */
 export declare function useSync(room: MaybeRoom): Snapshot<SyncInfo | undefined>;
 /** A URL for `<img>` or `<video>`, which is valid while the component is mounted. It waits for a member that has the file. */

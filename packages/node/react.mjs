@@ -38,8 +38,10 @@ export const useMembers = (room) => useStore(stores.membersStore(room));
 export const usePeople = (room) => useStore(stores.peopleStore(room));
 /** @type {typeof Api.useJoinRequests} */
 export const useJoinRequests = (room) => useStore(stores.joinRequestsStore(room));
+/** @type {typeof Api.useInvitations} */
+export const useInvitations = (room) => useStore(stores.invitationsStore(room));
 /** @type {typeof Api.useName} */
-export const useName = (room, person) => useStore(stores.nameStore(room, person));
+export const useName = (room, person, options) => useStore(stores.nameStore(room, person, options));
 /** @type {typeof Api.useSync} */
 export const useSync = (room) => useStore(stores.syncStore(room));
 /** @type {typeof Api.useFileUrl} */

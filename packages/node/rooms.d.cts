@@ -184,6 +184,14 @@ export interface RoomInvitation {
   /** Unix time in milliseconds. */
   expiresAt: number;
   state: "open" | "used" | "expired" | "withdrawn";
+  /** When this device made it, in Unix ms. It is null on other devices, as a group's log has no dates. */
+  madeAt: number | null;
+  /** When this device first had it, in Unix ms, or null if that was before version 0.11.0. */
+  seenAt: number | null;
+  /** It is withdrawn, but no other device or keeper is known to have heard of that, so the other members still honour it. */
+  withdrawalUnheard: boolean;
+  /** The devices that it has admitted although it was withdrawn. They are in `inDoubt` until an admin decides. */
+  usedLateBy: string[];
 }
 
 /** @group Rooms */
@@ -519,6 +527,8 @@ export interface RoomEvents<Value = any> {
   joinRequest: RoomJoinRequest;
   /** Another device or a keeper has heard of this device's open invitation with this id. */
   heard: string;
+  /** The result of `invitations()` may have changed, whoever has caused it. An expiry is not told. */
+  invitations: undefined;
   /** Data has arrived from the device `id`, which is no longer in the group. `revert(id)` writes back the values that it has `replaced`. */
   late: { id: string; person: string; broughtBy: string; messages: number; retractions: number; writes: number; replaced: number; notKept: number };
   /** What became of a message that was sent while this listener was set. */
@@ -619,8 +629,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   setMe(me: MemberState): Promise<void>;
   /** Stores the name of this node's person for all members; null removes it. It needs the option `names`, and waits for `admitted`. */
   setName(name: string | null): Promise<void>;
-  /** Returns a person's stored name, also after a removal, unless the person is `hidden`. Outside a group it takes a member's id. */
-  nameOf(person: string): Promise<string | null>;
+  /** Returns a person's stored name, also after a removal, but that of a `hidden` person only `withHidden`. Outside a group it takes a member's id. */
+  nameOf(person: string, options?: { withHidden?: boolean }): Promise<string | null>;
   /** Changes a group's `name` for all members; null restores the first one. Any member can. It needs the option `names`. */
   rename(name: string | null): Promise<void>;
   /** Sends to one member alone, and resolves once its program has the message. Nobody stores it. */

@@ -39,7 +39,7 @@ export class State {
     this.#writes = new Writes(node);
     room.attach({
       hear: (event, run) => this.#hear(event, run),
-      get: (key) => this.#get(key, true),
+      get: (key, withHidden) => this.#get(key, true, undefined, withHidden),
       write: (entries) => this.#write("state.set", { entries }),
       reload: () => this.#watches.forEach((watch) => watch.reload()),
       stopped: () => this.#watches.forEach((watch) => watch.stopped()),
@@ -141,9 +141,9 @@ export class State {
     return [watch, close];
   }
 
-  async #get(key, partial = false, signal = undefined) {
+  async #get(key, partial = false, signal = undefined, withHidden = false) {
     await this.#writes.ended;
-    return await this.#call("state.get", { key: checked(key), partial }, signal);
+    return await this.#call("state.get", { key: checked(key), partial, ...(withHidden && { with_hidden: true }) }, signal);
   }
 
   async #set(pairs, paramsOf) {

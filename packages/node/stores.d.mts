@@ -3,7 +3,7 @@
  * Equal arguments give the same store. A store of a room that is null stays `loading`.
  * @module
  */
-import type { Account, AccountInfo, CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
+import type { Account, AccountInfo, CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomInvitation, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
 
 /** `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
 export type Status = { status: "loading" | "ready" | "not_admitted"; error: null } | { status: "failed"; error: Error & { kind?: string } };
@@ -92,8 +92,10 @@ export declare function membersStore(room: MaybeRoom): Store<Snapshot<readonly R
 export declare function peopleStore(room: MaybeRoom): Store<Snapshot<readonly RoomPerson[]>>;
 /** For an admin: who asks to get in. With `isFull`, further requests are turned away. */
 export declare function joinRequestsStore(room: MaybeRoom): Store<Snapshot<readonly RoomJoinRequest[], { isFull: boolean }>>;
-/** The name of a group's person, also after a removal without hiding, or outside a group that of a member. It needs the option `names`. */
-export declare function nameStore(room: MaybeRoom, person: string | null | undefined): Store<Snapshot<string | null>>;
+/** A group's invitations, also used, expired and withdrawn ones, whoever has made them. */
+export declare function invitationsStore(room: MaybeRoom): Store<Snapshot<readonly RoomInvitation[]>>;
+/** The name of a group's person, also after a removal, or outside a group that of a member. It needs the option `names`, and for a hidden person `withHidden`. */
+export declare function nameStore(room: MaybeRoom, person: string | null | undefined, options?: { withHidden?: boolean }): Store<Snapshot<string | null>>;
 /** Whether this device has caught up with the members that are online. It needs `history` or `state`. */
 export declare function syncStore(room: MaybeRoom): Store<Snapshot<SyncInfo | undefined>>;
 /** A URL for `<img>` or `<video>`, which is valid while the store has subscribers. It waits for a member that has the file. */

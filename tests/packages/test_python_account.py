@@ -96,6 +96,19 @@ async def test_an_async_account_locks_and_spares_a_different_name(options):
             await node.account.settings.get("theme")
 
 
+def test_a_new_name_passes_over_a_group_in_which_the_person_is_read_only(options):
+    with Kukuri.open("ada", **options) as node, Kukuri.open("ben", **options) as admin:
+        shed, garden = admin.create("shed"), node.create("garden", names=True)
+        muted = node.join(shed.invite(), names=True)
+        muted.set_name("Ada")
+        node.account.create()
+        node.account.set_name("Ada")
+        shed.set_read_only(muted.person)
+        when(muted, "people", lambda people: any(one.read_only for one in people))
+        node.account.set_name("Ada L.")
+        assert [room.name_of(room.person) for room in (muted, garden)] == ["Ada", "Ada L."]
+
+
 def test_a_second_device_asks_for_approval_only_with_ask_anyway(options):
     with (
         Kukuri.open("admin", **options) as admin,

@@ -75,7 +75,11 @@ def test_a_device_waits_through_a_restart_and_no_restart_uses_a_key_again(option
         (listed,) = phone.invitations()
         assert (listed.role, listed.uses, listed.used_by, listed.state) == ("member", 3, [], "open")
         assert listed.expires_at / 1000 == pytest.approx(time.time() + 60, abs=30)
+        assert listed.made_at == listed.seen_at == pytest.approx(time.time() * 1000, abs=30_000)
+        assert (listed.withdrawal_unheard, listed.used_late_by) == (False, [])
+        changes = heard(phone, "invitations")
         phone.withdraw(listed.id)
+        assert changes.get(timeout=DEADLINE_S) is None
         one.call("topic.leave", topic_id=phone.id, forget=False)
         laptop = two.join(withdrawn)
         assert (laptop.standing, laptop.person, laptop.people) == ("waiting", None, [])

@@ -122,6 +122,7 @@ def test_messages_go_and_come_with_each_hiding_and_unhiding(has_profile, tmp_pat
             assert "not_hidden" not in codes(ada.remove(spammer, hide_messages=True))
             assert retracted.get(timeout=DEADLINE_S).id == spam
             assert (ada.hidden, ada.name_of(spammer.upper())) == ([spammer], None)
+            assert ada.name_of(spammer, with_hidden=True) == "Buy now"
             assert ada.history(from_=[spammer]).messages == []
             assert [one.id for one in ada.history(with_hidden=True).messages if one.hidden] == [spam]
 

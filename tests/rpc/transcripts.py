@@ -83,7 +83,7 @@ OPTIONAL = {
     "note": ["notes"],
     "warnings": ["notes"],
     "excess": ["read_only"],
-    "used_by": ["approval"],
+    "used_by": ["approval", "made_at_ms", "seen_at_ms", "withdrawal_unheard", "used_late_by"],
     "is_last_admin": [
         "admins_only",
         "hidden",

@@ -6,6 +6,8 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 
 import { Kukuri, TestNetwork } from "../client.mjs";
+import { invitationsStore } from "../stores.mjs";
+import { eventually } from "../testing/nodes.mjs";
 import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
@@ -33,12 +35,20 @@ async function kill(node, room) {
   await back;
 }
 
-test("the inviter learns that a member has heard of an invitation", LIMIT, async (t) => {
+test("the inviter learns that a member has heard of an invitation, and a store follows the list", LIMIT, async (t) => {
   const [one, two] = await Promise.all([open(t), open(t)]);
   const ada = await one.create("club");
-  await enter(two, await ada.invite());
+  const store = invitationsStore(await enter(two, await ada.invite()));
+  t.after(store.subscribe(() => {}));
+  const states = () => store.getSnapshot().data.map(({ state }) => state).sort();
+  await eventually(states, ["used"]);
   const [id] = await Promise.all([when(ada, "heard"), ada.invite()]);
   assert.equal((await ada.invitations()).find((listed) => listed.id === id).heard, true);
+  await eventually(states, ["open", "used"]);
+  await ada.withdraw(id);
+  await eventually(states, ["used", "withdrawn"]);
+  await ada.invite({ expires: 500 });
+  await eventually(states, ["expired", "used", "withdrawn"]);
 });
 
 test("a newcomer is let in, everything names its person, and an admin removes it", LIMIT, async (t) => {
@@ -84,8 +94,9 @@ test("a newcomer waits through a restart, and learns what is wrong with its invi
   const [one, two] = await Promise.all([open(t, "host"), open(t, "guest")]);
   const ada = await one.create("club");
   const withdrawn = await ada.invite({ uses: 3, expires: 60_000 });
-  const [{ id, expiresAt, ...listed }] = await ada.invitations();
-  assert.deepEqual(listed, { role: "member", person: ada.person, uses: 3, usedBy: [], state: "open", heard: false, approval: false });
+  const [{ id, expiresAt, madeAt, seenAt, ...listed }] = await ada.invitations();
+  assert.deepEqual(listed, { role: "member", person: ada.person, uses: 3, usedBy: [], state: "open", heard: false, approval: false, withdrawalUnheard: false, usedLateBy: [] });
+  assert.ok(madeAt === seenAt && Math.abs(madeAt - Date.now()) < 30_000);
   assert.ok(Math.abs(expiresAt - Date.now() - 60_000) < 30_000);
   await ada.withdraw(id);
   await assert.rejects(ada.invite({ expires: Infinity }), TypeError);

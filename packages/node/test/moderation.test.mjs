@@ -146,6 +146,8 @@ test("lists, counts, names and loops follow hiding, unhiding and hiding again", 
   assert.deepEqual([ada.people.length, ada.hidden], [3, []]);
   await ada.remove(person, { hideMessages: true });
   assert.deepEqual([ada.hidden, await ada.nameOf(person.toUpperCase())], [[person], null]);
+  const reviewed = follow(t, nameStore(ada, person, { withHidden: true }));
+  await eventually(() => reviewed().data, "Spammer");
   await eventually(seen, [hidden, hidden, 1, 0, 1]);
   assert.deepEqual((await ada.history({ withHidden: true })).messages.map((one) => one.hidden), [true, true, false]);
 

@@ -70,12 +70,12 @@ class Room(RoomBase):
         """Store the name of this node's person for all members. It needs the option ``names``."""
         self._node._run(self._state.names.set_name(name))
 
-    def name_of(self, person: str) -> str | None:
-        """Return a person's stored name, also after a removal, unless ``hidden``.
+    def name_of(self, person: str, *, with_hidden: bool = False) -> str | None:
+        """Return a person's stored name, also after a removal, but if ``hidden`` only ``with_hidden``.
 
         Outside a group, pass a member's id.
         """
-        return self._node._run(self._state.names.name_of(person))
+        return self._node._run(self._state.names.name_of(person, with_hidden))
 
     def rename(self, name: str | None) -> None:
         """Change a group's ``name`` for all members. Any member can. It needs the option ``names``."""

@@ -69,12 +69,12 @@ class AsyncRoom(RoomBase):
         """Store the name of this node's person for all members. It needs the option ``names``."""
         await self._node._run(self._state.names.set_name(name))
 
-    async def name_of(self, person: str) -> str | None:
-        """Return a person's stored name, also after a removal, unless ``hidden``.
+    async def name_of(self, person: str, *, with_hidden: bool = False) -> str | None:
+        """Return a person's stored name, also after a removal, but if ``hidden`` only ``with_hidden``.
 
         Outside a group, pass a member's id.
         """
-        return await self._node._run(self._state.names.name_of(person))
+        return await self._node._run(self._state.names.name_of(person, with_hidden))
 
     async def rename(self, name: str | None) -> None:
         """Change a group's ``name`` for all members. Any member can. It needs the option ``names``."""

@@ -6,7 +6,7 @@ import math
 import time
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
 
 from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit
@@ -69,6 +69,14 @@ class Invitation:
     """Another device or a keeper has heard of it."""
     approval: bool = False
     """It only lets people ask the admins, and never runs out."""
+    made_at: int | None = None
+    """When this device made it, in Unix ms. It is None on other devices, as a group's log has no dates."""
+    seen_at: int | None = None
+    """When this device first had it, in Unix ms, or None if that was before version 0.11.0."""
+    withdrawal_unheard: bool = False
+    """It is withdrawn, but no other device or keeper is known to have heard of that."""
+    used_late_by: list[str] = field(default_factory=list)
+    """The devices that it has admitted although it was withdrawn. They are in doubt at first."""
 
 
 @dataclass(frozen=True)
@@ -211,14 +219,12 @@ class Group:
     def invitations(self) -> Steps[list[Invitation]]:
         """List the invitations and links."""
         names = ("invitation_id", "role", "person", "uses", "used_by", "expires_at_ms", "state", "heard")
+        more = ("approval", "made_at_ms", "seen_at_ms", "withdrawal_unheard", "used_late_by")
         found: list[Invitation] = []
         cursor = None
         while True:
             page = yield from self._room.call("group.invitations", cursor=cursor)
-            found += [
-                replace(Invitation(*map(one.get, names)), approval=one["approval"])
-                for one in page["invitations"]
-            ]
+            found += [Invitation(*map(one.get, names + more)) for one in page["invitations"]]
             if (cursor := page["cursor"]) is None:
                 return found
 

@@ -54,13 +54,15 @@ class LastingNames:
             for one in view.people
         ]
 
-    def name_of(self, person: str) -> Steps[str | None]:
+    def name_of(self, person: str, with_hidden: bool) -> Steps[str | None]:
         """Read one person's name."""
         person = person.strip().strip("\"'`").lower() if isinstance(person, str) else ""
         if not re.fullmatch("[0-9a-f]{64}", person):
             raise ValueError("name_of takes the id of a person, or outside a group that of a member")
-        name = name_in((yield from self._room.shared.read(_key_of(person), partial=True)))
-        return None if person in self._room.group.view.hidden else name
+        name = name_in(
+            (yield from self._room.shared.read(_key_of(person), partial=True, with_hidden=with_hidden))
+        )
+        return None if not with_hidden and person in self._room.group.view.hidden else name
 
     def set_name(self, name: str | None) -> Steps[None]:
         """Store the name of this node's person, whose id is known only once it is let in."""
@@ -68,7 +70,10 @@ class LastingNames:
         yield from self._write(self._own_key, name)
 
     def replace(self, before: str | None, name: str | None) -> Steps[None]:
-        """Write the account's new name, unless the person has a different one here."""
+        """Write the account's new name, unless the person has a different one here, or may not write."""
+        view = self._room.group.view
+        if any(one.person == view.person and one.read_only for one in view.people):
+            return
         if not self._is_active() or (present := (yield from self._own_name())) == name:
             return
         if (yield from self._is_current()) if present is None else present == before:

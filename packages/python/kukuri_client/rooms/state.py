@@ -103,10 +103,11 @@ class SharedMap:
         entries = self._entries([(yield from self.read(key, partial=partial))])
         return next((entry for entry in entries if not entry.deleted), None)
 
-    def read(self, key: str, *, partial: bool) -> Steps[Any]:
+    def read(self, key: str, *, partial: bool, with_hidden: bool = False) -> Steps[Any]:
         """Call ``state.get``."""
         yield from self.writing.pass_by()
-        return (yield from self._call("state.get", key=_checked(key), partial=partial))
+        more = {"with_hidden": True} if with_hidden else {}
+        return (yield from self._call("state.get", key=_checked(key), partial=partial, **more))
 
     def entries(
         self, prefix: str, limit: int | None, after: str | None, reverse: bool, partial: bool

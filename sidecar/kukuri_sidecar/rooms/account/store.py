@@ -46,9 +46,13 @@ class Store:
         """Whether the home lacks writes because of its size."""
         return self._state.is_full
 
-    def entries(self, low: bytes, high: bytes, limit: int, *, reverse: bool) -> tuple[list[Entry], bool]:
+    def entries(
+        self, low: bytes, high: bytes, limit: int, *, reverse: bool, with_hidden: bool = False
+    ) -> tuple[list[Entry], bool]:
         """Return entries of a range of keys, and whether more follow. Raises StorageError."""
-        page, has_more = self._state.entries(PREFIX + low, PREFIX + high, limit, reverse=reverse)
+        page, has_more = self._state.entries(
+            PREFIX + low, PREFIX + high, limit, reverse=reverse, with_hidden=with_hidden
+        )
         return [one._replace(key=one.key.removeprefix(PREFIX)) for one in page], has_more
 
     def has_write_of(self, key: bytes) -> bool:

@@ -27,7 +27,8 @@ from kukuri_sidecar.node.storage.writer import Writer
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Entry, Log
-from kukuri_sidecar.rooms.groups.log_file import NOTE, RECEIPT, SWEPT, LogFile
+from kukuri_sidecar.rooms.groups.invitations import Sightings
+from kukuri_sidecar.rooms.groups.log_file import NOTE, RECEIPT, SEEN, SWEPT, LogFile
 from kukuri_sidecar.wire.group_log import encode_record
 
 PAUSE_S = 2.5  # After a failed write, ``save`` does nothing for this long.
@@ -36,11 +37,14 @@ PAUSE_S = 2.5  # After a failed write, ``save`` does nothing for this long.
 class LogSaver:
     """Calls ``ended`` after each write of records. Without a ``file``, records count as saved at once."""
 
-    def __init__(self, log: Log, file: LogFile | None, writer: Writer, ended: Callable[[], None]) -> None:
+    def __init__(
+        self, log: Log, file: LogFile | None, writer: Writer, sightings: Sightings, ended: Callable[[], None]
+    ) -> None:
         self.saved = len(log.entries)
         self.is_saving = False
         self.trouble: Trouble | None = None  # Why the last write has failed.
         self._log, self._file, self._writer, self._ended = log, file, writer, ended
+        self._sightings = sightings
         self._paused_until, self._is_released = -inf, False
         self._write_ended = Bell()
 
@@ -53,9 +57,11 @@ class LogSaver:
         """Begin to write the new records, if the saver is idle."""
         entries = self._log.entries
         if self._file is None:
+            self._sightings.note(entries[self.saved :])
             self.saved = len(entries)
         elif not (self.has_all or self.is_saving or self._is_released) and now >= self._paused_until:
             fresh, self.is_saving = [encode_record(entry.record) for entry in entries[self.saved :]], True
+            fresh += self._sightings.note(entries[self.saved :])
             self._writer.submit(partial(self._file.append, fresh), partial(self._appended, len(entries)))
 
     def end_pause(self) -> None:
@@ -127,20 +133,23 @@ class Extras(NamedTuple):
     swept: int  # The history has followed so many records.
     notes: list[bytes]
     receipts: list[bytes]
+    sightings: list[bytes]
 
 
 def read_log(group: Group, file: LogFile | None, founded: Sequence[bytes]) -> Extras:
     """Fill the log from its file, or without one from ``founded``. It blocks."""
-    swept, notes, receipts = 0, [], []
+    swept, notes, receipts, sightings = 0, [], [], []
     for content in file.read() if file else founded:
         if content == SWEPT:
             swept = len(group.log.entries)
         elif content.startswith(RECEIPT):
             receipts.append(content[len(RECEIPT) :])
+        elif content.startswith(SEEN):
+            sightings.append(content[len(SEEN) :])
         elif content.startswith(NOTE):
             notes.append(content[len(NOTE) :])
         else:
             with suppress(DecodeError):
                 group.log.add(content, is_trusted=True)
     _ = group.roster
-    return Extras(swept, notes, receipts)
+    return Extras(swept, notes, receipts, sightings)

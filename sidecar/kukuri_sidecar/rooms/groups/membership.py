@@ -12,7 +12,7 @@ import anyio
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import DecodeError, InvitationExpired, NotPermitted, SidecarError, StorageError
-from kukuri_sidecar.events import GroupHeardEvent
+from kukuri_sidecar.events import GroupHeardEvent, GroupInvitationsChangedEvent
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.node.peers.link import Link
@@ -32,6 +32,7 @@ from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.rooms.groups.conversations import Conversations
 from kukuri_sidecar.rooms.groups.gate import GroupGate
+from kukuri_sidecar.rooms.groups.invitations import Sightings, may_change_invitations
 from kukuri_sidecar.rooms.groups.late import LateReports
 from kukuri_sidecar.rooms.groups.log_file import LogFile
 from kukuri_sidecar.rooms.groups.log_saver import LogSaver, SavedAccess, read_log
@@ -84,7 +85,8 @@ class Membership:
 
     def __init__(self, service: Owner, topic: Topic, group: Group, file: LogFile | None) -> None:
         writer = service.history.disk.writer
-        self.saver = LogSaver(group.log, file, writer, self._write_ended)
+        self.sightings = Sightings(topic.context.wall_ms)
+        self.saver = LogSaver(group.log, file, writer, self.sightings, self._write_ended)
         self.group, self.access = group, SavedAccess(group, self.saver)
         self.people = People(group)
         self.has_said_farewell = False  # True once a neighbour has been sent this device's leave.
@@ -108,6 +110,7 @@ class Membership:
         self._known: tuple[
             object, ...
         ] = ()  # The records, secrets and claims that the other parts have heard of.
+        self._told_size = len(group.log.entries)  # The host knows the invitations of so many records.
         group.wrote = self._wrote
         topic.is_newcomer = not group.log.entries
         topic.use(self.access, self._new_gate, lambda: self.group.address_secrets())
@@ -125,13 +128,14 @@ class Membership:
         founded = service.founded.get(topic.topic_id, [])
         if file and founded and (trouble := await writer.call(file.append, founded)):
             raise StorageError(f"the group was not created, as {trouble}", operation="write")
-        swept, notes, receipts = await writer.call(read_log, group, file, founded)
+        swept, notes, receipts, sightings = await writer.call(read_log, group, file, founded)
         if not group.log.entries and 0 < keys.expires_ms < context.wall_ms():
             raise InvitationExpired("by this device's clock the invitation has expired: ask for a new one")
         group.is_new, group.refusal = not group.log.entries, keys.refusal
         membership = cls(service, topic, group, file)
         membership._retractions.resume(swept)
         membership.conversations.notes = notes
+        membership.sightings.load(sightings)
         for one in receipts:
             membership._exchange.receipts.note(one[:32], group.log.past_of([one[32:]]))
         membership._exchange.receipts.fresh.clear()
@@ -433,6 +437,7 @@ class Membership:
             self._tell_parts()
             if self._requests:
                 self._requests.follow_others()
+            self._tell_of_invitations()
             self._save_receipts()
             self.conversations.update()
         for link in opened:
@@ -538,6 +543,12 @@ class Membership:
 
             self._hiding = history.part(Hiding)
             self._hiding.follow(self.group.rulings.hidden)
+
+    def _tell_of_invitations(self) -> None:
+        entries = self.group.log.entries
+        fresh, self._told_size = entries[self._told_size :], len(entries)
+        if self._exchange.receipts.fresh or any(map(may_change_invitations, fresh)):
+            self._context.emit(GroupInvitationsChangedEvent(self.topic.topic_id.hex()))
 
     def _save_receipts(self) -> None:
         group, receipts = self.group, self._exchange.receipts

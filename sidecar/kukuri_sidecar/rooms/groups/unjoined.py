@@ -34,7 +34,7 @@ async def read_unjoined(service: Groups, topic_id: TopicId, saved: TopicKeys | N
     group = Group(keys, context.secret, context.rng, context.wall_ms)
     group.keyring.former = service.former_keys
     file = LogFile(disk.profile, log_name(topic_id), repairs=False)
-    _, notes, _ = await disk.writer.call(read_log, group, file, ())
+    notes = (await disk.writer.call(read_log, group, file, ())).notes
     if not group.log.entries:
         return None
     conversations = Conversations(group, GroupAccess(group), service.topics, {}, None, disk.writer)

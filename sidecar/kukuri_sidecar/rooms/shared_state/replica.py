@@ -187,10 +187,14 @@ class Replica(LocalCopy):
 
     # --- for the host --------------------------------------------------------------------------------------
 
-    def entries(self, low: bytes, high: bytes, limit: int, *, reverse: bool) -> tuple[list[Entry], bool]:
+    def entries(
+        self, low: bytes, high: bytes, limit: int, *, reverse: bool, with_hidden: bool = False
+    ) -> tuple[list[Entry], bool]:
         """Return entries of a range of keys, and whether more follow. Raises StorageError."""
         # A commit between the reads of a key and of its value would look like damage.
-        page = self.store.at_once(partial(self.store.entries, low, high, limit, reverse=reverse))
+        page = self.store.at_once(
+            partial(self.store.entries, low, high, limit, reverse=reverse, with_hidden=with_hidden)
+        )
         if not self.is_whole:
             raise self._failure("read")
         return page

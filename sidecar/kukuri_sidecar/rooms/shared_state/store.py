@@ -138,12 +138,14 @@ class StateStore(SqlStore):
         """Return whether this is a personal key of a hidden person."""
         return key[:_PREFIX_BYTES] in self._hidden_prefixes
 
-    def entries(self, low: bytes, high: bytes, limit: int, *, reverse: bool) -> tuple[list[Entry], bool]:
+    def entries(
+        self, low: bytes, high: bytes, limit: int, *, reverse: bool, with_hidden: bool = False
+    ) -> tuple[list[Entry], bool]:
         """Return the first entries with keys in a range that excludes ``high``, and whether more follow."""
         entries, locked = list[Entry](), set[int]()
         size = scanned = loaded = 0
         try:
-            for rows, slots in self._indexed(low, high, limit + 1, reverse=reverse):
+            for rows, slots in self._indexed(low, high, limit + 1, reverse=reverse, with_hidden=with_hidden):
                 writes: dict[int, Picked] = {}
                 for key, arrival, slot, body_bytes in rows:
                     if len(entries) == limit:
@@ -175,7 +177,7 @@ class StateStore(SqlStore):
         return entries, False
 
     def _indexed(
-        self, low: bytes, high: bytes, step: int, *, reverse: bool
+        self, low: bytes, high: bytes, step: int, *, reverse: bool, with_hidden: bool
     ) -> Iterator[tuple[list[Values], dict[int, list[bytes]]]]:
         """Yield the index a page at a time, with the slots that the page needs of each write."""
         read = _INDEXED.format("DESC" if reverse else "ASC")
@@ -189,7 +191,7 @@ class StateStore(SqlStore):
                         isinstance(key, bytes) and isinstance(slot, bytes) and isinstance(body_bytes, int)
                     ):
                         raise sqlite3.DatabaseError("a value of another type")
-                    if self.hides(key):
+                    if not with_hidden and self.hides(key):
                         skipped = key[:_PREFIX_BYTES]
                         break
                     rows.append(row)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta
@@ -24,7 +25,7 @@ from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.proto.group.group import Group
-    from kukuri_sidecar.proto.group.log import Grant
+    from kukuri_sidecar.proto.group.log import Entry, Grant
     from kukuri_sidecar.rooms.groups.membership import Membership
     from kukuri_sidecar.wire.group_log import Invite
 
@@ -59,6 +60,31 @@ class GroupInvitation(Result):
         Meta(
             description="true: it only lets people ask the admins. It never runs out, and `uses` and "
             "`expires_at_ms` have their largest values."
+        ),
+    ]
+    made_at_ms: Annotated[
+        int | None,
+        Meta(description="Unix time in milliseconds at which this device made it; null on others."),
+    ]
+    seen_at_ms: Annotated[
+        int | None,
+        Meta(
+            description="Unix time in milliseconds at which this device first had it, so it is at least that "
+            "old. null: that was before version 0.11.0."
+        ),
+    ]
+    withdrawal_unheard: Annotated[
+        bool,
+        Meta(
+            description="true: it is withdrawn, but no other device or keeper is known to have heard of "
+            "that. The other members still honour it, so this node should stay online."
+        ),
+    ]
+    used_late_by: Annotated[
+        list[EndpointIdHex],
+        Meta(
+            description="The devices that it has admitted although it was withdrawn, as the two members had "
+            "not heard of each other's act. They are in doubt until an admin decides. Empty with `approval`."
         ),
     ]
 
@@ -124,6 +150,9 @@ async def group_withdraw(call: Call, params: GroupWithdrawParams) -> GroupChange
 
 def _personal(membership: Membership, grant: Grant, terms: Invite) -> GroupInvitation:
     group = membership.group
+    state, (made_at_ms, seen_at_ms) = group.obstacle(grant), _dates_of(membership, grant.made[0])
+    would_admit = state == "withdrawn" and group.wall_ms() <= terms.expires_ms
+    late = (one for one in grant.below if not any(made.is_within(grant.chain) for made in one.made))
     return GroupInvitation(
         invitation_id=grant.id.hex(),
         role=terms.invited_as,
@@ -131,17 +160,26 @@ def _personal(membership: Membership, grant: Grant, terms: Invite) -> GroupInvit
         uses=terms.uses,
         used_by=[user.key.hex() for user in group.roster.users_of(grant)],
         expires_at_ms=terms.expires_ms,
-        state=literal(group.obstacle(grant) or "open"),
+        state=literal(state or "open"),
         heard=membership.is_heard(grant.id),
         approval=False,
+        made_at_ms=made_at_ms,
+        seen_at_ms=seen_at_ms,
+        withdrawal_unheard=would_admit and _are_unheard(membership, grant.all_ends),
+        used_late_by=sorted(one.key.hex() for one in late),
     )
 
 
 def _door(membership: Membership, key: bytes) -> GroupInvitation:
     from kukuri_sidecar.wire.group_log import LAST_MS, MAX_USES
+    from kukuri_sidecar.wire.rulings import Door
 
     group = membership.group
     entry, _ = group.rulings.doors[key]
+    made_at_ms, seen_at_ms = _dates_of(membership, entry)
+    closings = [
+        one for one, door in group.log.rulings[Door][key] if isinstance(door, Door) and not door.is_on
+    ]
     return GroupInvitation(
         invitation_id=key.hex(),
         role="member",
@@ -152,7 +190,24 @@ def _door(membership: Membership, key: bytes) -> GroupInvitation:
         state="open" if key in group.rulings.open_doors else "withdrawn",
         heard=membership.is_heard(entry.id),
         approval=True,
+        made_at_ms=made_at_ms,
+        seen_at_ms=seen_at_ms,
+        withdrawal_unheard=key not in group.rulings.open_doors and _are_unheard(membership, closings),
+        used_late_by=[],
     )
+
+
+def _dates_of(membership: Membership, entry: Entry) -> tuple[int | None, int | None]:
+    """Return when this device made a record, and when it first had it."""
+    seen_at_ms = membership.sightings.at_ms.get(entry.id)
+    return seen_at_ms if entry.chain[0].key == membership.group.device.endpoint_id else None, seen_at_ms
+
+
+def _are_unheard(membership: Membership, ends: Sequence[Entry]) -> bool:
+    """Return whether another device could admit, and none is known to hold one of these records."""
+    group = membership.group
+    has_others = any(key != group.device.endpoint_id for key in membership.people.devices)
+    return bool(ends) and has_others and not any(membership.is_heard(one.id) for one in ends)
 
 
 def _is_approval(grant: Grant) -> bool:
