@@ -92,7 +92,6 @@ await withApp({ name, onlyKeys, viewport: onlyKeys ? WIDE : NARROW }, async ({ o
   assert.equal(await ada.page.locator(".message").count(), 1);
 
   // Hiding can be undone, and done again from a message of somebody who has gone.
-  await ada.press("Dismiss");
   await ada.open("Admin");
   await ada.press("Unhide");
   await ada.sees("Nobody's messages are hidden.");

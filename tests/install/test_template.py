@@ -17,7 +17,7 @@ from peers.sidecar import ROOT
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 SCREENSHOTS = ROOT / ".cache/template"
-STORIES = ("admin", "member", "using", "unsaved", "leave", "upload", "move", "pictures")
+STORIES = ("admin", "member", "using", "unsaved", "leave", "upload", "move", "pictures", "groups")
 MAX_PICTURE_BYTES = 100_000
 
 
@@ -60,6 +60,12 @@ def test_the_page_takes_everyday_input(project: Path) -> None:
 
 def test_leaving_asks_only_if_something_would_be_lost(project: Path) -> None:
     run(project, "leave_page.mjs")
+
+
+@pytest.mark.parametrize("subject", ["invitations", "names", "files"])
+def test_a_group_tells_the_truth(project: Path, subject: str, tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+    run(project, "groups_page.mjs", subject)
 
 
 def test_a_picture_says_that_it_is_not_sent_yet(project: Path) -> None:

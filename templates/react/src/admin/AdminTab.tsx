@@ -1,4 +1,4 @@
-import { Button, useRoom } from "kukuri-sidecar/react";
+import { Button, useName, useRoom } from "kukuri-sidecar/react";
 
 import type { TabProps } from "../chat/Tabs";
 import type { Group } from "../model";
@@ -9,11 +9,11 @@ import { useTellNotes } from "../shared/tell";
 import { OpenInvitations } from "./OpenInvitations";
 import { Requests } from "./Requests";
 
-export function AdminTab({ room, invitations }: TabProps) {
+export function AdminTab({ room }: TabProps) {
   return (
     <>
       <Requests room={room} />
-      <OpenInvitations room={room} invitations={invitations} />
+      <OpenInvitations room={room} />
       <Announcements room={room} />
       <People room={room} />
       <Hidden room={room} />
@@ -39,7 +39,6 @@ function Announcements({ room }: { room: Group }) {
   );
 }
 
-/** A hidden person's name is hidden too, as it may be part of the spam. */
 function Hidden({ room }: { room: Group }) {
   const { hidden } = useRoom(room).data ?? room;
   return (
@@ -47,17 +46,25 @@ function Hidden({ room }: { room: Group }) {
       {hidden.length === 0 && <p className="hint">Nobody's messages are hidden.</p>}
       <ul className="rows">
         {hidden.map((person) => (
-          <li key={person} className="row">
-            <p className="row-text">
-              Somebody #{shortId(person)}{" "}
-              <span className="hint">stays removed if you unhide the messages</span>
-            </p>
-            <Button className="small" action={() => room.unhide(person)}>
-              Unhide
-            </Button>
-          </li>
+          <HiddenPerson key={person} room={room} person={person} />
         ))}
       </ul>
     </Section>
+  );
+}
+
+/** A hidden person's name may be part of the spam, so only this list shows it. */
+function HiddenPerson({ room, person }: { room: Group; person: string }) {
+  const name = useName(room, person, { withHidden: true }).data;
+  return (
+    <li className="row">
+      <p className="row-text">
+        {name ?? "Somebody"} #{shortId(person)}{" "}
+        <span className="hint">stays removed if you unhide the messages</span>
+      </p>
+      <Button className="small" action={() => room.unhide(person)}>
+        Unhide
+      </Button>
+    </li>
   );
 }

@@ -5,9 +5,8 @@ import { AdminTab } from "../admin/AdminTab";
 import { RequestCount } from "../admin/Requests";
 import { type Connection, type Group, isAdmin } from "../model";
 import { PeopleTab } from "../people/PeopleTab";
-import { useInvitations } from "../shared/invitations";
 import { Header } from "./Header";
-import { Invitation, StayOnline } from "./Invitation";
+import { Invitation, InvitationWarnings } from "./Invitation";
 import { MessagesTab } from "./MessagesTab";
 import { type Tab, Tabs } from "./Tabs";
 import "./chat.css";
@@ -30,13 +29,11 @@ function ignoreSecondClick(event: MouseEvent) {
 export function Chat({ node, room }: { node: Connection; room: Group }) {
   const { name, role } = useRoom(room).data ?? room;
   const unread = useUnread(room).data;
-  const invitations = useInvitations(room);
   const [made, setMade] = useState<{ id: string | null; invitation: string } | null>(null);
   const tabs = TABS.filter(({ forAdmins }) => !forAdmins || isAdmin(role));
 
   async function invite() {
     setMade(await room.invite({ withNotes: true }));
-    await invitations.refresh();
   }
 
   const title = name ?? "Unnamed group";
@@ -45,15 +42,10 @@ export function Chat({ node, room }: { node: Connection; room: Group }) {
       <title>{unread > 0 ? `(${unread}) ${title}` : title}</title>
       <Header room={room} title={title} onInvite={invite} />
       {made && (
-        <Invitation
-          room={room}
-          text={made.invitation}
-          status={invitations.all.find(({ id }) => id === made.id)}
-          onClose={() => setMade(null)}
-        />
+        <Invitation room={room} id={made.id} text={made.invitation} onClose={() => setMade(null)} />
       )}
-      <StayOnline invitations={invitations.all} />
-      <Tabs tabs={tabs} node={node} room={room} invitations={invitations} />
+      <InvitationWarnings room={room} />
+      <Tabs tabs={tabs} node={node} room={room} />
     </main>
   );
 }

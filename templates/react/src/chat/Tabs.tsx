@@ -1,10 +1,9 @@
 import { type ComponentType, type KeyboardEvent, useId, useState } from "react";
 
 import type { Connection, Group } from "../model";
-import type { Invitations } from "../shared/invitations";
 
 /** What every tab is given. It takes what it needs. */
-export type TabProps = { node: Connection; room: Group; invitations: Invitations };
+export type TabProps = { node: Connection; room: Group };
 
 export type Tab = {
   name: string;

@@ -5,6 +5,16 @@ import { type Group, isAdmin } from "../model";
 import { useLabel } from "../shared/names";
 import { Remove } from "./Remove";
 
+/** Those in doubt, as a part of a sentence. */
+export function Names({ room, doubts }: { room: Group; doubts: RoomDoubt[] }) {
+  return doubts.map((doubt, at) => <Name key={doubt.id} room={room} doubt={doubt} at={at} />);
+}
+
+function Name({ room, doubt, at }: { room: Group; doubt: RoomDoubt; at: number }) {
+  const name = useLabel(room, doubt.person ?? doubt.id);
+  return at === 0 ? name : ` and ${name}`;
+}
+
 /** A person or a device that cannot take part until an admin decides. */
 export function InDoubt({ room, doubt }: { room: Group; doubt: RoomDoubt }) {
   const { id, person, deviceOnly, confirmed } = doubt;

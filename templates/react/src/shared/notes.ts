@@ -23,7 +23,6 @@ const WORDS: Record<string, string | ((values: Note["values"]) => string)> = {
   device_holds_key: "This device may hold a key with which a thief can add another.",
   removal_unheard: UNHEARD,
   only_removed_online: UNHEARD,
-  withdrawal_unheard: "Stay online: the others honour the invitation until they hear of this.",
   not_hidden: "The person is removed, but the messages could not be hidden.",
   not_enforced:
     "Somebody with a modified app can still write. If that happens, use Remove and hide.",
