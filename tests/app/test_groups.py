@@ -148,7 +148,7 @@ def test_a_refused_invitation_says_why_and_a_linked_device_is_the_same_person(
         ada.wait_for("An invitation, open until", "#members")
         ada.click(".unused button")
         ada.wait("withdrawal", lambda: not ada.text(".unused"))
-        assert "Nobody is online to hear of this" in ada.text("#members")
+        assert not ada.text("#members .withdrawn")  # There is no other member who could honour it.
         ada.click("#members .close")
         used = invitation_of(ada)
         ben.join(used, me={"name": "Ben"})

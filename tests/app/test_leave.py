@@ -1,4 +1,4 @@
-"""`make app-test`: Kanoko's question before a leave, in Chromium. Screenshots go to .cache/kanoko/."""
+"""`make app-test`: Kanoko's leave and invitations, in Chromium. Screenshots go to .cache/kanoko/."""
 
 import os
 import subprocess
@@ -11,6 +11,14 @@ from peers.sidecar import ROOT
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
 
 
-def test_leaving_asks_only_if_something_would_be_lost() -> None:
+def run(script: str) -> None:
     env = os.environ | {"KUKURI_SIDECAR_BIN": str(BINARY), "SCREENSHOTS": str(ROOT / ".cache/kanoko")}
-    subprocess.run(["node", "test/leave_page.mjs"], cwd=ROOT / "host-example/tauri", env=env, check=True)
+    subprocess.run(["node", script], cwd=ROOT / "host-example/tauri", env=env, check=True)
+
+
+def test_leaving_asks_only_if_something_would_be_lost() -> None:
+    run("test/leave_page.mjs")
+
+
+def test_the_list_of_invitations_tells_the_truth() -> None:
+    run("test/invitations_page.mjs")

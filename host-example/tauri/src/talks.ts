@@ -347,12 +347,20 @@ export class Talks {
       if (replaced) late.set(id, broughtBy);
       this.changed();
     });
-    room.on("people", (people) => {
+    let invitationsVersion = 0;
+    const show = () => {
       if (this.#rooms.get(room.id) !== room) return;
-      const { standing, person, role, hasPersonKey, keepers, doubt, inDoubt } = room;
-      this.world.groups[room.id] = { standing, person, role, hasPersonKey, people, keepers, doubt, inDoubt, late };
+      const { standing, person, role, hasPersonKey, people, keepers, doubt, inDoubt } = room;
+      this.world.groups[room.id] = { standing, person, role, hasPersonKey, people, keepers, doubt, inDoubt, late, invitationsVersion };
       this.changed();
-    });
+    };
+    room.on("people", show);
+    for (const event of ["invitations", "rejoin"] as const) {
+      room.on(event, () => {
+        invitationsVersion++;
+        show();
+      });
+    }
     let naming: AbortController | undefined;
     let reading: Promise<void> | undefined;
     room.on("standing", () => {

@@ -53,6 +53,8 @@ export interface Message {
 export type Group = Pick<Room, "standing" | "person" | "role" | "hasPersonKey" | "people" | "keepers" | "doubt" | "inDoubt"> & {
   /** Key: a device that is out, whose late writes have replaced values. Value: who has brought them. */
   late: Map<string, string>;
+  /** Changes whenever the invitations may have. */
+  invitationsVersion: number;
 };
 
 export const FATES = { acked: "sent", stored: "waiting", expired: "lost", failed: "lost", refused: "lost" } as const;

@@ -11,7 +11,7 @@ import { dot } from "./dot.ts";
 import { openInvitation } from "./invite.ts";
 import { writeButton } from "./partner.ts";
 
-/** The invitations that still admit somebody, while the dialog is open. */
+/** The invitations that still admit somebody, if only through members who have not heard of a withdrawal. */
 let unused: RoomInvitation[] = [];
 /** Why the last change failed, or what to know about it. */
 let warning = "";
@@ -59,7 +59,7 @@ export function members(shell: Shell) {
 }
 
 function lists(shell: Shell, id: string, group: Group) {
-  const { words, talks, choices } = shell;
+  const { words, talks } = shell;
   const invite = (role: "member" | "keeper" | "device") => () => {
     dialog()?.close();
     void openInvitation(shell, role);
@@ -78,9 +78,8 @@ function lists(shell: Shell, id: string, group: Group) {
     group.late.delete(device);
   };
   const order = (one: RoomPerson) => `${["owner", "admin", "member"].indexOf(one.role)} ${nameOf(shell, one)}`;
-  const devices = group.people.flatMap((one) => one.devices);
   return html`
-    ${guard([devices.length, group.keepers.length], () => void refresh(shell, id))}
+    ${guard([id, group.invitationsVersion], () => void refresh(shell, id))}
     <ul class="persons">
       ${group.people.toSorted((a, b) => order(a).localeCompare(order(b))).map((one) => person(shell, id, group, one))}
     </ul>
@@ -106,14 +105,7 @@ function lists(shell: Shell, id: string, group: Group) {
           ${isAdmin(group) ? removal(shell, id, key, "keeper") : nothing}
         </li>`,
       )}
-      ${unused.map(
-        (one) => html`<li class="unused">
-          <span>${words.group.unused[one.role](new Date(one.expiresAt).toLocaleDateString(choices.language, { dateStyle: "medium" }))}</span>
-          ${isAdmin(group) || one.person === group.person
-            ? html`<button class="quiet" @click=${() => attempt(shell, id, () => talks.room(id).withdraw(one.id))}>${words.group.withdraw}</button>`
-            : nothing}
-        </li>`,
-      )}
+      ${unused.map((one) => invitation(shell, id, group, one))}
     </ul>
     <p class="offers">
       ${isAdmin(group) ? html`<button class="strong" @click=${invite("member")}>${words.nav.invite}</button>` : nothing}
@@ -122,6 +114,21 @@ function lists(shell: Shell, id: string, group: Group) {
       ${isAdmin(group) ? html`<button class="quiet keeper" @click=${invite("keeper")}>${words.group.keeper}</button>` : nothing}
     </p>
   `;
+}
+
+function invitation(shell: Shell, id: string, group: Group, one: RoomInvitation) {
+  const { words, talks, choices } = shell;
+  const day = new Date(one.expiresAt).toLocaleDateString(choices.language, { dateStyle: "medium" });
+  const time = one.seenAt && new Date(one.seenAt).toLocaleString(choices.language, { dateStyle: "medium", timeStyle: "short" });
+  const origin = [words.group.invitedBy(shell.nameOfPerson(id, one.person)), time && words.group[one.madeAt ? "made" : "firstSeen"](time)];
+  const details = (...more: unknown[]) => html`<br /><small>${[...origin, ...more].filter(Boolean).join(" · ")}</small>`;
+  if (one.withdrawalUnheard) return html`<li class="withdrawn"><span>${words.group.stillHonoured}${details()}</span></li>`;
+  // The withdrawal's own row says who has not heard of it.
+  const withdraw = async () => void (await talks.room(id).withdraw(one.id));
+  return html`<li class="unused">
+    <span>${one.approval ? words.group.publicLink : words.group.unused[one.role](day)}${details(!one.approval && words.group.usesLeft(one.uses - one.usedBy.length))}</span>
+    ${isAdmin(group) || one.person === group.person ? html`<button class="quiet" @click=${() => attempt(shell, id, withdraw)}>${words.group.withdraw}</button>` : nothing}
+  </li>`;
 }
 
 const nameOf = (shell: Shell, { person, devices }: RoomPerson) => shell.nameOf(devices[0] ?? person);
@@ -175,10 +182,9 @@ async function attempt(shell: Shell, id: string, change: () => Promise<Notes | v
   await refresh(shell, id);
 }
 
-/** No event tells of invitations. */
 async function refresh(shell: Shell, id: string) {
   try {
-    unused = (await shell.talks.room(id).invitations()).filter(({ state }) => state === "open");
+    unused = (await shell.talks.room(id).invitations()).filter((one) => one.state === "open" || one.withdrawalUnheard);
   } catch (error) {
     warning = reasonOf(error);
   }
