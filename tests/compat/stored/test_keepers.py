@@ -1,5 +1,6 @@
 """The folder of each release's keeper serves all that it holds to a member who has missed it."""
 
+import shutil
 from asyncio import sleep
 from types import SimpleNamespace
 
@@ -7,6 +8,7 @@ import pytest
 
 from compat.stored.archives import archives_with, assert_answers, host_with, laptop_with, unpack
 from kits.operator_kit import FIXED_PORT, app, files_of, marks, meets, recovers, rows, stored
+from kukuri_sidecar.rooms.backup.restoring import restore
 from sim.town.keeper import serve
 from sim.town.town import in_town
 
@@ -69,6 +71,7 @@ async def test_its_marks_outlast_its_table_also_if_they_are_made_at_the_upgrade(
     [
         ("0.9.0", ["lower-expire", "lower-quota"], 2 << 20),
         ("0.10.0", ["lower-expire", "lower-files", "lower-quota"], 5 << 30),
+        ("0.11.0", ["lower-expire", "lower-files", "lower-quota"], 5 << 30),
     ],
 )
 @in_town
@@ -82,6 +85,19 @@ async def test_the_limits_that_it_has_saved_hold_lower_ones_back(
     assert sorted(served._keeper.problems()) == guarded
     assert rows(served)[expected["enrolled"]].quota_bytes == 2 << 30
     assert served.laptop.sidecar.node.room_files.keeper_bytes == files_bytes
+    await assert_serves(town, tmp_path, served, expected)
+
+
+@pytest.mark.parametrize("release", archives_with("keeper-backup"))
+@in_town
+async def test_its_backup_brings_back_all_that_it_holds_and_its_limits(town, tmp_path, release):
+    expected = unpack(release, tmp_path, town)["keeper"]
+    shutil.rmtree(tmp_path / "keeper")
+    restore(tmp_path / "keeper-backup", tmp_path / "keeper", None, lambda *_: None)
+    served = await keeper_with(town, tmp_path, enrol=True, files_bytes=2 << 20, expire=365)
+    await sleep(35)
+    assert "lower-expire" not in served._keeper.problems()
+    assert served.laptop.sidecar.node.room_files.keeper_bytes == 5 << 30
     await assert_serves(town, tmp_path, served, expected)
 
 

@@ -4,14 +4,23 @@ from base64 import b64decode
 
 import pytest
 
-from compat.stored.archives import ALBUM, PASSWORD, archives_with, assert_answers, on_virtual_clock, unpack
-from e2e.groups import enter, put, reads, say, shows, texts
-from e2e.hosts import refused, topic_info, until
+from compat.stored.archives import (
+    ALBUM,
+    PASSWORD,
+    archives_with,
+    assert_answers,
+    host_with,
+    on_virtual_clock,
+    unpack,
+)
+from e2e.groups import enter, invite, put, reads, say, shows, texts
+from e2e.hosts import are_neighbors, refused, topic_info, until
 from e2e.kept_files import fetch, naming, trashes
 from e2e.private_messages import has_private
 from kits.folder_kit import read_folder
 from kits.sealing_kit import KEY
 from peers.sidecar import LOOPBACK, node, sidecar
+from sim.town.town import in_town
 
 pytestmark = pytest.mark.usefixtures("nothing_is_set_aside")
 SEALED = {"storage_key_hex": KEY.hex()}
@@ -94,6 +103,10 @@ async def test_what_its_host_has_saved_still_works(tmp_path, release):
             await use_account(ada, saved)
         if "club" in saved:
             await use_join_requests(ada, saved, tmp_path)
+        if "square" in saved:
+            await use_public_history(ada, cy, saved)
+        if "attic" in saved:
+            await use_named_limits_and_trace(ada, cy, saved)
 
 
 async def use_private_topic(ada, cy, saved):
@@ -151,6 +164,81 @@ async def use_join_requests(ada, saved, tmp_path):
             await until(is_so, standing, 90)
     await ada.call("group.unhide", topic_id=topic, endpoint_id=saved["hidden"])
     await reads(ada, topic, b"welcome", b"spam")
+
+
+async def use_public_history(ada, cy, saved):
+    await cy.join(topic := saved["square"], ada.address, mode="signed", history={"forever": True})
+    await reads(cy, topic, b"early", b"later", b"latest")
+    await say(cy, topic, b"after the upgrade")
+    await reads(ada, topic, b"early", b"later", b"latest", b"after the upgrade")
+    page = await ada.call("topic.history", topic_id=topic)
+    assert b64decode(page["messages"][-1]["payload_b64"]) == b"early", "its date is still ahead"
+
+
+async def use_named_limits_and_trace(ada, cy, saved):
+    await cy.call("topic.join", invitation=await invite(ada, saved["brief"]))
+    assert (await topic_info(cy, saved["brief"]))["history"]["hours"] == 24
+    await refused(ada, "access_mismatch", "topic.join", topic="attic")
+    await ada.call("topic.join", topic="attic", password=PASSWORD, history={})
+    await reads(ada, saved["attic"], b"in the attic")
+
+
+@pytest.mark.parametrize("release", archives_with("author"))
+@on_virtual_clock
+async def test_an_author_knows_which_files_another_device_holds(tmp_path, release):
+    given = unpack(release, tmp_path)["handover"]
+    async with node(data_dir=str(tmp_path / "author")) as ada:
+        result = await ada.call("topic.sync", topic_id=given["topic"], timeout_ms=0)
+        assert [one["hash"] for one in result["unsent_files"]] == [given["unsent"]["hash"]]
+        # She has exported the owner's key, so `last_admin` is no reason.
+        assert (await ada.call("topic.leave", topic_id=given["topic"], dry_run=True))["reasons"] == [
+            "unsent",
+            "files",
+        ]
+        async with node(data_dir=str(tmp_path / "holder")) as ben:
+            await ben.join(given["topic"], ada.address)
+            await are_neighbors(given["topic"], ada, ben)
+            assert not (await ada.call("topic.sync", topic_id=given["topic"], sent=True))["unsent"]
+
+
+@pytest.mark.parametrize("release", archives_with("holder"))
+@on_virtual_clock
+async def test_spare_copies_stay_hidden_and_open_without_their_author(tmp_path, release):
+    given = unpack(release, tmp_path)["handover"]
+    await assert_opens(tmp_path / "holder", given["answers"])
+    async with node(data_dir=str(tmp_path / "holder")) as ben:
+        await put(ben, given["topic"], cover=naming(given["replaced"]))
+        await trashes(ben, 0)
+        for name in ("held", "replaced"):
+            assert await fetch(ben, given["topic"], given[name]) == name.encode()
+
+
+@pytest.mark.parametrize("release", archives_with("newcomer"))
+@on_virtual_clock
+async def test_a_newcomer_still_awaits_its_first_catch_up(tmp_path, release):
+    topic = unpack(release, tmp_path)["handover"]["topic"]
+    async with node(data_dir=str(tmp_path / "newcomer")) as cy:
+        await refused(cy, "not_caught_up", "state.get", topic_id=topic, key="cover")
+        async with node(data_dir=str(tmp_path / "author")) as ada:
+            await cy.join(topic, ada.address)
+            await are_neighbors(topic, ada, cy)
+            await shows(cy, topic, cover=b"none")
+
+
+@pytest.mark.parametrize("release", archives_with("restored"))
+@on_virtual_clock
+async def test_a_restored_device_remembers_a_removal_whose_log_it_has_erased(tmp_path, release):
+    invitation = unpack(release, tmp_path)["invitation for the restored"]
+    async with node(data_dir=str(tmp_path / "restored")) as ben:
+        await refused(ben, "device_key_shared", "topic.join", invitation=invitation)
+
+
+@pytest.mark.parametrize("release", archives_with("outage"))
+@in_town
+async def test_the_outage_of_a_relay_is_counted_on(town, tmp_path, release):
+    down_s = unpack(release, tmp_path, town)["down_s"]
+    async with host_with(town, tmp_path / "outage") as host:
+        assert host.laptop.sidecar.node.outage.down_s == down_s > 0
 
 
 @on_virtual_clock

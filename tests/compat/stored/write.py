@@ -6,6 +6,7 @@ PYTHONPATH=sidecar:tests python -m compat.stored.write 0.11.0
 import json
 import os
 import shutil
+import socket
 import sys
 import tarfile
 import tempfile
@@ -25,10 +26,14 @@ from e2e.kept_files import add, kept, naming, share, share_private, trashes
 from e2e.private_messages import has_private, person, whisper
 from kits.folder_kit import write_folder
 from kits.sealing_kit import KEY
+from peers.dht_server import dht_server
+from peers.launcher import from_source, with_wrong_clock
 from peers.serve import serving
-from peers.sidecar import LOOPBACK, Json, Sidecar, node
+from peers.sidecar import LOOPBACK, ROOT, Json, Sidecar, node, sidecar
 
 YEAR = {"hours": 8_760, "max_messages": 5_000}
+SMALL_FOREVER = {"mode": "signed", "history": {"forever": True, "max_bytes": 131_072}}
+SPAM = [b"spam %d" % number for number in range(700)]  # A comparison splits so many into large parts.
 POST, NOTE = b'{"kind":"post","text":"a rose"}', b'{"kind":"note"}'
 SEALED = {"storage_key_hex": KEY.hex()}
 SAVED_S = 7  # Peers and bans reach the disk, and so a backup, within 5 s.
@@ -83,10 +88,13 @@ class Life:
         answers.append({"method": "config.get", "params": {}, "result": {"config": persisted}})
         for peer in self.peers:
             row = await peer_info(self.ada, peer)
-            fields = ["pinned", "weight", *(["state"] if row["state"] in ("blocked", "banned") else [])]
+            fields = ["pinned", "weight", "refused", "favoured"]
+            fields += ["state"] if row["state"] in ("blocked", "banned") else []
             result = {"peers": [{name: row[name] for name in fields}]}
             answers.append({"method": "peer.list", "params": {"endpoint_id": peer}, "result": result})
-        await answers.ask(self.ada, "topic.list")
+        topics = (await self.ada.call("topic.list"))["topics"]
+        remembered = {"topics": lasting([one for one in topics if one["remember"]])}
+        answers.append({"method": "topic.list", "params": {}, "result": remembered})
         for method, fields, params in self.reads:
             await answers.ask(self.ada, method, *fields, **params)
         return answers
@@ -229,6 +237,43 @@ class Life:
             self.read(method, topic_id=topic)
         self.read("topic.history", topic_id=topic, with_hidden=True)
 
+    async def strangers(self) -> None:
+        """Ada favours Ben, refuses a troll whose posts Ben keeps, and gets a post from a fast clock."""
+        ada, topic = self.ada, "5e" * 32
+        await meet(topic, ada, self.ben, remember=True, **SMALL_FOREVER)
+        await ada.call("peer.set", endpoint_id=self.ben.endpoint_id, favoured=True)
+        async with node() as troll, sidecar(line=with_wrong_clock(3_600)) as hasty:
+            await hasty.initialize()
+            for host, posts in ((troll, SPAM), (hasty, [b"early"])):
+                await host.join(topic, ada.address, self.ben.address, **SMALL_FOREVER)
+                await are_neighbors(topic, host, ada)
+                for post in posts:
+                    sent = await groups.say(host, topic, post)
+                for reader in (ada, self.ben):
+                    await reader.wait("topic.message", message_id=sent["message_id"])
+        await ada.call("peer.set", endpoint_id=troll.endpoint_id, refused=True)
+        await self.talk(topic, b"later", b"latest")
+        # At their next meeting, Ada notes the parts of Ben's history in which she wants nothing.
+        await self.ben.call("topic.leave", topic_id=topic, forget=False)
+        await ada.wait("topic.neighbor_down", topic_id=topic, endpoint_id=self.ben.endpoint_id)
+        await self.ben.join(topic, ada.address)
+        await are_neighbors(topic, ada, self.ben)
+        await groups.synced(ada, topic)
+        self.peers.append(troll.endpoint_id)
+        self.saved |= {"square": topic, "troll": troll.endpoint_id}
+        self.read("topic.history", topic_id=topic)
+        self.read("topic.history", topic_id=topic, until_ms=round(time.time() * 1_000) + 60_000)
+
+    async def named_limits_and_a_trace(self) -> None:
+        private = {"password": PASSWORD, "check_secret": False}
+        brief = await self.ada.call(
+            "topic.join", topic="brief", history={"hours": 24}, remember=True, **private
+        )
+        attic = await self.ada.call("topic.join", topic="attic", history=YEAR, **private)
+        await groups.say(self.ada, attic["topic_id"], b"in the attic")
+        await self.ada.call("topic.leave", topic_id=attic["topic_id"], forget=False)
+        self.saved |= {"brief": brief["topic_id"], "attic": attic["topic_id"]}
+
     async def ban(self) -> None:
         await self.ada.call("config.set", patch={"limits": {"messages_per_s_per_peer": 1}})
         async with node() as flooder:
@@ -244,7 +289,7 @@ class Life:
 
     STEPS = (
         *(settings, history, private_topics, group, private_messages_index_and_trash),
-        *(timeline, account, moderation, ban),
+        *(timeline, account, moderation, strangers, named_limits_and_a_trace, ban),
     )
 
 
@@ -325,7 +370,74 @@ async def write_enrolled(served: Json, member: Json, expected: Json) -> None:
         await anyio.sleep(12)  # The account's home enrols too, and gets the list of groups.
 
 
-PARTS = (write_keeper, write_backup_with_password, write_profile, write_sealed_profile)
+async def write_backup_of_the_keeper(expected: Json) -> None:
+    line = [*from_source(), "backup", "--data-dir", "keeper", "--unencrypted", "keeper-backup"]
+    await anyio.run_process(line, env=os.environ | {"PYTHONPATH": str(ROOT / "sidecar")})
+
+
+async def write_handover(expected: Json) -> None:
+    """The holder has a spare copy of one file and another in its trash. It has missed a third."""
+
+    async def is_sent() -> bool:
+        return not (await ada.call("topic.sync", topic_id=topic, sent=True))["unsent"]
+
+    answers = Answers()
+    async with node(data_dir=here("author")) as ada:
+        topic = await groups.create(ada)
+        async with node(data_dir=here("holder")) as ben:
+            await groups.bring(ada, topic, ben)
+            held, replaced = await share(ada, topic, b"held"), await add(ada, topic, b"replaced")
+            await groups.put(ada, topic, cover=naming(replaced))
+            await until(is_sent, "receipts")
+            await groups.put(ada, topic, cover=b"none")
+            await trashes(ben, len(b"replaced"))
+            await until(is_sent, "sent state")
+            for method in ("blob.usage", "blob.list"):
+                await answers.ask(ben, method)
+        unsent = await share(ada, topic, b"unsent")
+        await ada.call("group.export", topic_id=topic)
+        invitation = await groups.invite(ada, topic)
+    async with node(data_dir=here("newcomer")) as cy:
+        await cy.call("topic.join", invitation=invitation)
+    files = {"held": held, "replaced": replaced, "unsent": unsent}
+    expected["handover"] = {"topic": topic, "answers": answers, **files}
+
+
+async def write_restored_device(expected: Json) -> None:
+    """It has left a group from which its key was removed, so only the file `restored` tells of that."""
+
+    async def is_removed() -> bool:
+        return (await ben.call("group.members", topic_id=topic))["standing"] == "removed"
+
+    async with node() as ada:
+        topic = await groups.create(ada)
+        async with node(data_dir=here("scratch/stolen")) as laptop:
+            await groups.bring(ada, topic, laptop)
+            await laptop.call("profile.backup", path=here("scratch/backup"), unencrypted=True)
+            await laptop.call("profile.restore", path=here("scratch/backup"), data_dir=here("restored"))
+        await ada.call("group.remove", topic_id=topic, endpoint_id=laptop.endpoint_id)
+        async with node(data_dir=here("restored")) as ben:
+            await ben.join(topic, ada.address)
+            await until(is_removed, "removal")
+            await ben.call("topic.leave", topic_id=topic, discard=True)
+        expected["invitation for the restored"] = await groups.invite(ada, topic)
+
+
+async def write_outage(expected: Json) -> None:
+    """The DHT answers, while nothing listens at the relay's port."""
+    file = anyio.Path("outage/relay-outage.json")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        relay = {"urls": [f"http://127.0.0.1:{closed.getsockname()[1]}"]}
+        async with dht_server() as dht, node(data_dir=here("outage"), config=dht.config | {"relay": relay}):
+            await until(file.exists, "saved outage", 120)
+    expected["down_s"] = json.loads(await file.read_bytes())["down_s"]
+
+
+PARTS = (
+    *(write_outage, write_keeper, write_backup_of_the_keeper, write_backup_with_password),
+    *(write_handover, write_restored_device, write_profile, write_sealed_profile),
+)
 
 
 def pack(name: str, expected: Json) -> None:
