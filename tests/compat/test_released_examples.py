@@ -22,15 +22,15 @@ from peers.sidecar import ROOT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh")]
 
-# The examples that must fail, each with words from its upgrade step in CHANGELOG.md. For instance:
-# ("guides", "test_the_code_does_what_the_page_says[files-js]"): "`fetch` needs a limit",
+LAST_COPY = "to leave anyway, pass `discard`"
+# The examples that must fail, each with words of its error, which its step in CHANGELOG.md must quote too.
 EXCEPTIONS: dict[tuple[str, str], str] = {
     # The page's own code runs, but the release's test then leaves with unsent posts.
-    ("guides", "test_the_code_does_what_the_page_says[public-topics-js]"): "Leaving refuses to erase",
-    ("guides", "test_the_code_does_what_the_page_says[public-topics-py]"): "Leaving refuses to erase",
+    ("guides", "test_the_code_does_what_the_page_says[public-topics-js]"): LAST_COPY,
+    ("guides", "test_the_code_does_what_the_page_says[public-topics-py]"): LAST_COPY,
     # The page ends by leaving with a file that nobody else holds.
-    ("guides", "test_the_code_does_what_the_page_says[files-js]"): "Leaving refuses to erase",
-    ("guides", "test_the_code_does_what_the_page_says[files-py]"): "Leaving refuses to erase",
+    ("guides", "test_the_code_does_what_the_page_says[files-js]"): LAST_COPY,
+    ("guides", "test_the_code_does_what_the_page_says[files-py]"): LAST_COPY,
 }
 
 FROM_THE_RELEASE = (
@@ -139,17 +139,21 @@ def test_the_examples_run_unchanged(tree: Path, tmp_path: Path, part: str) -> No
 
     results = ElementTree.parse(report)  # noqa: S314 - our own pytest wrote it
     failed = {
-        one.get("name") for tag in ("failure", "error") for one in results.iterfind(f".//testcase[{tag}]")
+        one.get("name"): "".join(one.itertext())
+        for tag in ("failure", "error")
+        for one in results.iterfind(f".//testcase[{tag}]")
     }
-    assert failed == {name for where, name in EXCEPTIONS if where == part}
+    errors = {name: error for (where, name), error in EXCEPTIONS.items() if where == part}
+    assert failed.keys() == errors.keys()
+    assert [name for name, error in errors.items() if error not in failed[name]] == []
     if (skipped := results.find(".//skipped")) is not None:
         pytest.skip(skipped.get("message"))
 
 
-def test_each_exception_names_its_upgrade_step() -> None:
+def test_an_upgrade_step_quotes_the_error_of_each_exception() -> None:
     changelog = " ".join((ROOT / "CHANGELOG.md").read_text("utf-8").split())
     since_the_release = changelog.partition(f"## {released.LAST_VERSION}")[0]
     assert since_the_release != changelog
-    for (part, _), step in EXCEPTIONS.items():
+    for (part, _), error in EXCEPTIONS.items():
         assert part in PARTS | SLOW_PARTS
-        assert step in since_the_release
+        assert error in since_the_release
