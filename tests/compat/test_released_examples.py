@@ -22,15 +22,9 @@ from peers.sidecar import ROOT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh")]
 
-LAST_COPY = "to leave anyway, pass `discard`"
 # The examples that must fail, each with words of its error, which its step in CHANGELOG.md must quote too.
 EXCEPTIONS: dict[tuple[str, str], str] = {
-    # The page's own code runs, but the release's test then leaves with unsent posts.
-    ("guides", "test_the_code_does_what_the_page_says[public-topics-js]"): LAST_COPY,
-    ("guides", "test_the_code_does_what_the_page_says[public-topics-py]"): LAST_COPY,
-    # The page ends by leaving with a file that nobody else holds.
-    ("guides", "test_the_code_does_what_the_page_says[files-js]"): LAST_COPY,
-    ("guides", "test_the_code_does_what_the_page_says[files-py]"): LAST_COPY,
+    ("generated-types", "test_the_guides_command_generates_types"): "openrpc.standard.json",
 }
 
 FROM_THE_RELEASE = (
@@ -42,6 +36,10 @@ FROM_THE_RELEASE = (
 TIDYING = {
     "tests/install/task_guides/host.mjs": ("joined.leave()", "joined.leave({ discard: true })"),
     "tests/install/task_guides/host.py": ("joined.leave()", "joined.leave(discard=True)"),
+    "tests/install/task_guides/files.js.in": ("second.leave()", "second.leave({ discard: true })"),
+    "tests/install/task_guides/files.py.in": ("second.leave()", "second.leave(discard=True)"),
+    "tests/install/task_guides/public-topics.js.in": ("one.leave()", "one.leave({ discard: true })"),
+    "tests/install/task_guides/public-topics.py.in": ("one.leave()", "one.leave(discard=True)"),
     "tests/install/task_guides/theft.js.in": ('("ben.backup")', '("ben.backup", { unencrypted: true })'),
     "tests/install/task_guides/theft.py.in": ('("ben.backup")', '("ben.backup", unencrypted=True)'),
     "packages/node/test/hooks.test.mjs": (".leave()", ".leave({ discard: true })"),
