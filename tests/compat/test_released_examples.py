@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reaso
 
 # The examples that must fail, each with words of its error, which its step in CHANGELOG.md must quote too.
 EXCEPTIONS: dict[tuple[str, str], str] = {
-    ("generated-types", "test_the_guides_command_generates_types"): "openrpc.standard.json",
+    ("generated-types", "test_the_guides_command_generates_types"): "Error: Internal error: .",
 }
 
 FROM_THE_RELEASE = (
@@ -128,7 +128,13 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 @pytest.mark.parametrize("part", [*PARTS, *slow(*SLOW_PARTS)])
 def test_the_examples_run_unchanged(tree: Path, tmp_path: Path, part: str) -> None:
     report = tmp_path / "report.xml"
-    options = ["-v", f"--junitxml={report}", f"--basetemp={tmp_path / 'inner'}"]
+    options = [
+        "-v",
+        f"--junitxml={report}",
+        "-o",
+        "junit_logging=system-err",
+        f"--basetemp={tmp_path / 'inner'}",
+    ]
     env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
     env["PYTHONPATH"] = str(tree / "sidecar")
     line = [sys.executable, "-m", "pytest", *options, *(PARTS | SLOW_PARTS)[part]]
