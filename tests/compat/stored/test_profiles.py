@@ -136,8 +136,10 @@ async def use_group(ada, cy, saved, tmp_path):
 
 async def use_account(ada, saved):
     async def is_in_its_groups():
-        return {one["status"] for one in (await laptop.call("account.get"))["rooms"]} == {"in"}
+        rooms = (await laptop.call("account.get"))["rooms"]
+        return groups <= {one["topic_id"] for one in rooms if one["status"] == "in"}
 
+    groups = {saved[name] for name in ("group", "club") if name in saved}
     await ada.call("account.unlock", recovery=saved["recovery"])
     async with node() as laptop:
         await laptop.call("account.join", secret=(await ada.call("account.link"))["link"])

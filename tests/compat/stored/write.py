@@ -213,6 +213,21 @@ class Life:
         self.read("account.get")
         self.read("state.list", topic_id=store)
 
+    async def forgotten_group(self) -> None:
+        async def status() -> str | None:
+            rooms = (await self.ada.call("account.get"))["rooms"]
+            return {one["topic_id"]: one["status"] for one in rooms}.get(topic)
+
+        async def is_so(wanted: str | None) -> bool:
+            return await status() == wanted
+
+        topic = await groups.create(self.ada, "past")
+        await until(partial(is_so, "in"), "group in the account")
+        await self.ada.call("topic.leave", topic_id=topic, discard=True)
+        await until(partial(is_so, "offered"), "offer")
+        await self.ada.call("account.forget", topic_id=topic)
+        await until(partial(is_so, None), "forgotten group")
+
     async def moderation(self) -> None:
         ada, topic = self.ada, await groups.create(self.ada, "club")
         await groups.say(ada, topic, b"welcome")
@@ -289,7 +304,7 @@ class Life:
 
     STEPS = (
         *(settings, history, private_topics, group, private_messages_index_and_trash),
-        *(timeline, account, moderation, strangers, named_limits_and_a_trace, ban),
+        *(timeline, account, forgotten_group, moderation, strangers, named_limits_and_a_trace, ban),
     )
 
 
