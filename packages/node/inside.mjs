@@ -14,6 +14,8 @@ export const STORED = Symbol.for("kukuri stored");
 export const NAMED = Symbol.for("kukuri named");
 /** An event when a write begins to wait in the client, so that `unsent` is true. */
 export const UNSENT = Symbol.for("kukuri unsent");
+/** An event of the node, at once and after each change: whether it has lost its sidecar. */
+export const LOST = Symbol.for("kukuri lost");
 /** The method of `room.state` for a reader that shows own writes before they are stored. */
 export const FOLLOW = Symbol.for("kukuri follow");
 

@@ -18,11 +18,13 @@ export declare function useAccount(node: NodeSource): Snapshot<AccountInfo | und
 export declare function useSettings<Value = any>(node: NodeSource, prefix?: string): Snapshot<readonly RoomEntry<Value>[]>;
 /** Whether the node is switched offline. */
 export declare function useOffline(node: NodeSource): Snapshot<boolean, OfflineSwitch>;
+/** True while the sidecar restarts, and once its host is gone or the node is closed. The other hooks then show what they knew last. */
+export declare function useConnectionLost(node: NodeSource): Snapshot<boolean>;
 /** The room's name, and this device's place in it. */
 export declare function useRoom(room: MaybeRoom): Snapshot<RoomInfo | undefined>;
 /** The messages of several rooms as one list, each with its `room`. */
-export declare function useMessages<Data = any>(rooms: readonly MaybeRoom<Data>[], options: Omit<WindowOptions, "around"> & { folded: true }): Snapshot<readonly InRoom<FoldedMessage<Data>, Data>[], Paging>;
-export declare function useMessages<Data = any>(rooms: readonly MaybeRoom<Data>[], options?: Omit<WindowOptions, "around">): Snapshot<readonly InRoom<RoomMessage<Data>, Data>[], Paging>;
+export declare function useMessages<Data = any>(rooms: readonly MaybeRoom<Data>[], options: Omit<WindowOptions, "around" | "fromUnread"> & { folded: true }): Snapshot<readonly InRoom<FoldedMessage<Data>, Data>[], Paging>;
+export declare function useMessages<Data = any>(rooms: readonly MaybeRoom<Data>[], options?: Omit<WindowOptions, "around" | "fromUnread">): Snapshot<readonly InRoom<RoomMessage<Data>, Data>[], Paging>;
 /** With `folded`, a message is replaced when it is edited or its reactions change. */
 export declare function useMessages<Data = any>(room: MaybeRoom<Data>, options: WindowOptions & { folded: true }): Snapshot<readonly FoldedMessage<Data>[], Paging>;
 /** The newest `pageSize` messages (50) and those that follow, oldest first. */
@@ -55,8 +57,8 @@ export declare function useFileUrl(room: MaybeRoom, file: SharedFile | null | un
 export declare function useBinding<R extends Room<any, any, any, any>, Opened extends { store: object; binding: Binding }>(room: R | null | undefined, open: (room: R) => Promise<Opened>): Snapshot<Opened | undefined, { canUndo: boolean; canRedo: boolean }>;
 /** Moves a mark to the newest of `messages` that the user has seen. Returns the `ref` for their list, whose rows need `data-message-id`. */
 export declare function useMarkRead(room: MaybeRoom, messages: readonly RoomMessage[], mark?: string, filters?: UnreadFilters): (list: object | null) => void;
-/** `run` does what the user has asked for, and says whether that worked. If not, it logs the error, and `problem` is its `userMessage` until the next run. */
-export declare function useAction(): { run: (action: () => unknown) => Promise<boolean>; problem: string };
+/** `run` does what the user has asked for, and says whether that worked. If not, it logs the error, and `problem` is its `userMessage` until the next run or `clear`. */
+export declare function useAction(): { run: (action: () => unknown) => Promise<boolean>; problem: string; clear: () => void };
 /** A function is called at each click. If it gives null, nothing is asked. If it fails, the reason is shown and nothing is done. */
 export type Question = string | ReactElement | (() => string | ReactElement | null | Promise<string | ReactElement | null>);
 /** What `Button` and `Form` ask before they act. */
@@ -66,14 +68,15 @@ export interface Asking {
   /** The words on the dialog's buttons, by default "Yes" and "Cancel". */
   answers?: { yes?: string; cancel?: string };
 }
-/** A `<button>` that shows why its action has failed. While the action runs, it ignores clicks, has `aria-disabled`, and keeps the focus. */
+/** A `<button>` that shows why its action has failed. While the action runs, it ignores clicks, has `aria-disabled`, and keeps the focus. A double click counts once. */
 export declare function Button(props: { action: () => unknown } & Asking & Omit<ComponentProps<"button">, "onClick">): ReactElement;
 /**
- * A text field and a button. It takes the next text while it saves. If saving fails, the text stays and the reason is shown.
- * With `multiline`, Shift+Enter begins a new line. `draftKey` keeps unsaved text under that key of `sessionStorage`.
+ * A text field and a button. It takes the next text while it saves. If saving fails, the text stays and the reason is shown until the user types.
+ * With `multiline`, Shift+Enter begins a new line. `draftKey` keeps unsaved text under that key of `sessionStorage`,
+ * or with `room` of its `roomStorage`, where it outlasts the window.
  * `autoFocus` is for the field, and `className` for the `<form>`.
  */
-export declare function Form(props: { label: string; button: string; initial?: string; multiline?: boolean; draftKey?: string; autoFocus?: boolean; className?: string; onSave: (text: string) => unknown } & Asking): ReactElement;
+export declare function Form(props: { label: string; button: string; initial?: string; multiline?: boolean; draftKey?: string; room?: Room<any, any, any, any>; autoFocus?: boolean; className?: string; onSave: (text: string) => unknown } & Asking): ReactElement;
 /**
  * When an action of a `Button`, a `Form` or `useAction` within it fails because the account is locked, this asks for the secret in a
  * `<dialog class="unlock">`, and the action then runs again from its start. `words` replaces the dialog's English.

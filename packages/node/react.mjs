@@ -20,6 +20,8 @@ export const useAccount = (node) => useStore(stores.accountStore(node));
 export const useSettings = (node, prefix) => useStore(stores.settingsStore(node, prefix));
 /** @type {typeof Api.useOffline} */
 export const useOffline = (node) => useStore(stores.offlineStore(node));
+/** @type {typeof Api.useConnectionLost} */
+export const useConnectionLost = (node) => useStore(stores.connectionLostStore(node));
 /** @type {typeof Api.useRoom} */
 export const useRoom = (room) => useStore(stores.roomStore(room));
 /** @param {any} room @param {import("./stores.d.mts").WindowOptions} [options] */

@@ -2,6 +2,7 @@
 /* oxlint-disable react/refs -- Without JSX, the rule takes a ref that is passed to `h` for one that is read. */
 import { createContext, createElement as h, Fragment, isValidElement, useCallback, useContext, useEffect, useId, useRef, useState } from "react";
 
+import { inStorage, keyIn } from "./page/room_storage.mjs";
 import { userMessage } from "./page/user_message.mjs";
 
 /** @import * as Api from "./react.d.mts" */
@@ -29,11 +30,17 @@ export function useAction() {
       return false;
     }
   }, [askToUnlock]);
-  return { run, problem };
+  const clear = useCallback(() => setProblem(""), []);
+  return { run, problem, clear };
 }
 
 /** @param {HTMLDialogElement | null} dialog */
 const showModal = (dialog) => dialog?.showModal();
+/**
+ * An action can be over between the halves of a double click. The second would then repeat it, or hit what has moved under the pointer.
+ * @param {import("react").MouseEvent} event
+ */
+const isSecondClick = (event) => event.detail > 1;
 /** @param {string} problem */
 const alertOf = (problem) => problem && h("p", { role: "alert" }, problem);
 
@@ -63,18 +70,23 @@ function useQuestion({ ask, answers }, run) {
   }
   if (!waiting) return { afterAsking, dialog: null };
   const question = ask && typeof ask !== "function" ? ask : waiting.question;
+  /** @param {import("react").SyntheticEvent} event */
+  function close(event) {
+    event.currentTarget.closest("dialog")?.close(); // This gives the focus back.
+    setWaiting(null);
+  }
   /** @param {string} text @param {() => unknown} [then] */
   const answer = (text, then) => {
     const onClick = (/** @type {import("react").MouseEvent} */ event) => {
-      event.currentTarget.closest("dialog")?.close(); // This gives the focus back.
-      setWaiting(null);
+      if (isSecondClick(event)) return;
+      close(event);
       then?.();
     };
     return h("button", { type: "button", onClick }, text);
   };
   // An element may be a list, which a `<p>` cannot hold.
   const [body, name] = isValidElement(question) ? [h("div", { id }, question), { "aria-labelledby": id }] : [h("p", null, question), { "aria-label": question }];
-  const props = { ref: showModal, ...name, onCancel: () => setWaiting(null) };
+  const props = { ref: showModal, ...name, onCancel: close };
   return { afterAsking, dialog: h("dialog", props, body, answer(answers?.cancel ?? "Cancel"), answer(answers?.yes ?? "Yes", waiting.onYes)) };
 }
 
@@ -90,29 +102,21 @@ export function Button({ action, ask, answers, ...attributes }) {
     setBusy((isRunning.current = false));
   }
   const { afterAsking, dialog } = useQuestion({ ask, answers }, runAlone);
-  const onClick = () => isRunning.current || afterAsking(() => runAlone(action));
+  const onClick = (/** @type {import("react").MouseEvent} */ event) => isRunning.current || isSecondClick(event) || afterAsking(() => runAlone(action));
   // A button that is `disabled` would lose the focus.
   const button = h("button", { type: "button", ...attributes, ...(isBusy && { "aria-disabled": true }), onClick });
   return h(Fragment, null, button, dialog, alertOf(problem));
 }
 
-/** A storage that is absent, blocked or full must not stop the typing. @param {(storage: Storage) => string | null | void} access */
-function inSession(access) {
-  try {
-    return access(sessionStorage) ?? null;
-  } catch {
-    return null;
-  }
-}
-
-/** @param {string | undefined} key @param {string} initial */
-function useDraft(key, initial) {
-  const state = useState(() => (key && inSession((storage) => storage.getItem(key))) || initial);
-  const [text] = state;
-  useEffect(() => {
-    if (key) inSession((storage) => (text ? storage.setItem(key, text) : storage.removeItem(key)));
-  }, [key, text]);
-  return state;
+/** @param {Parameters<typeof Api.Form>[0]} props */
+function draftOf({ draftKey, room }) {
+  const key = draftKey && room ? keyIn(room, draftKey) : draftKey;
+  const where = room ? "localStorage" : "sessionStorage";
+  return {
+    key,
+    get: () => key && inStorage(where, (storage) => storage.getItem(key)),
+    set: (/** @type {string} */ text) => key && inStorage(where, (storage) => (text ? storage.setItem(key, text) : storage.removeItem(key))),
+  };
 }
 
 /** Enter submits, unless it comes with Shift or ends a composition, which Safari shows only by the code 229. @param {import("react").KeyboardEvent<HTMLTextAreaElement>} event */
@@ -123,12 +127,15 @@ function submitOnEnter(event) {
 }
 
 /** The key keeps one draft's text from being stored as another's. @type {typeof Api.Form} */
-export const Form = (props) => h(TextForm, { ...props, key: props.draftKey });
+export const Form = (props) => {
+  const draft = draftOf(props);
+  return h(TextForm, { ...props, draft, key: draft.key });
+};
 
-/** @type {typeof Api.Form} */
-function TextForm({ label, button, initial = "", multiline, draftKey, autoFocus, className, ask, answers, onSave }) {
-  const [text, setText] = useDraft(draftKey, initial);
-  const { run, problem } = useAction();
+/** @param {Parameters<typeof Api.Form>[0] & { draft: ReturnType<typeof draftOf> }} props */
+function TextForm({ label, button, initial = "", multiline, draft, autoFocus, className, ask, answers, onSave }) {
+  const [text, setText] = useState(() => draft.get() || initial);
+  const { run, problem, clear } = useAction();
   const { afterAsking, dialog } = useQuestion({ ask, answers }, run);
   const ref = useRef(/** @type {any} */ (null));
   useEffect(() => {
@@ -139,14 +146,25 @@ function TextForm({ label, button, initial = "", multiline, draftKey, autoFocus,
     // Without text the button is disabled, and would drop the focus.
     if (ref.current?.form.matches(":focus-within")) ref.current.focus();
     setText("");
-    if (!(await run(() => onSave(text.trim())))) setText((newer) => newer || text);
+    // The stored draft stays meanwhile, as the window may close before the text is saved.
+    if (await run(() => onSave(text.trim()))) {
+      if (draft.get() === text) draft.set("");
+    } else {
+      setText((newer) => newer || text);
+      if (!draft.get()) draft.set(text);
+    }
   }
   /** @param {import("react").SyntheticEvent} event */
   function onSubmit(event) {
     event.preventDefault();
     afterAsking(save);
   }
-  const onChange = (/** @type {{ target: { value: string } }} */ event) => setText(event.target.value);
+  /** @param {{ target: { value: string } }} event */
+  function onChange({ target: { value } }) {
+    setText(value);
+    draft.set(value);
+    clear();
+  }
   const field = { ref, autoFocus, "aria-label": label, placeholder: label, autoComplete: "off", value: text, onChange };
   const input = multiline ? h("textarea", { ...field, rows: text.split("\n").length, onKeyDown: submitOnEnter }) : h("input", field);
   return h("form", { className, onSubmit }, input, h("button", { disabled: !text.trim() }, button), dialog, alertOf(problem));

@@ -28,6 +28,8 @@ export interface WindowOptions extends MessageFilters {
   pageSize?: number;
   /** Begin with the page around the message with this id, instead of the newest. */
   around?: string | null;
+  /** Begin with enough messages, at most 1,000, to reach the first that this mark does not cover. True is the mark "". It needs one room. */
+  fromUnread?: string | boolean;
 }
 
 export type UnreadFilters = Omit<MessageFilters, "unread">;
@@ -43,6 +45,8 @@ export interface Paging {
   hasNewer: boolean;
   isLoadingNewer: boolean;
   loadNewer: () => Promise<void>;
+  /** With `fromUnread`: the id of the first message that was unread when the list was loaded. It stays when the mark moves. */
+  firstUnread: string | null;
 }
 
 export interface RoomsActions<Data = any, Value = any, DataIn = any, ValueIn = any> {
@@ -67,11 +71,13 @@ export declare function accountStore(node: NodeSource): Store<Snapshot<AccountIn
 export declare function settingsStore<Value = any>(node: NodeSource, prefix?: string): Store<Snapshot<readonly RoomEntry<Value>[]>>;
 /** Whether the node is switched offline. */
 export declare function offlineStore(node: NodeSource): Store<Snapshot<boolean, OfflineSwitch>>;
+/** True while the sidecar restarts, and once its host is gone or the node is closed. The other stores then show what they knew last. */
+export declare function connectionLostStore(node: NodeSource): Store<Snapshot<boolean>>;
 /** The room's name, and this device's place in it. */
 export declare function roomStore(room: MaybeRoom): Store<Snapshot<RoomInfo | undefined>>;
 /** The messages of several rooms as one list, each with its `room`. */
-export declare function messagesStore<Data = any>(rooms: readonly MaybeRoom<Data>[], options: Omit<WindowOptions, "around"> & { folded: true }): Store<Snapshot<readonly InRoom<FoldedMessage<Data>, Data>[], Paging>>;
-export declare function messagesStore<Data = any>(rooms: readonly MaybeRoom<Data>[], options?: Omit<WindowOptions, "around">): Store<Snapshot<readonly InRoom<RoomMessage<Data>, Data>[], Paging>>;
+export declare function messagesStore<Data = any>(rooms: readonly MaybeRoom<Data>[], options: Omit<WindowOptions, "around" | "fromUnread"> & { folded: true }): Store<Snapshot<readonly InRoom<FoldedMessage<Data>, Data>[], Paging>>;
+export declare function messagesStore<Data = any>(rooms: readonly MaybeRoom<Data>[], options?: Omit<WindowOptions, "around" | "fromUnread">): Store<Snapshot<readonly InRoom<RoomMessage<Data>, Data>[], Paging>>;
 /** With `folded`, a message is replaced when it is edited or its reactions change. */
 export declare function messagesStore<Data = any>(room: MaybeRoom<Data>, options: WindowOptions & { folded: true }): Store<Snapshot<readonly FoldedMessage<Data>[], Paging>>;
 /** The newest `pageSize` messages (50) and those that follow, oldest first. */
@@ -100,5 +106,7 @@ export declare function nameStore(room: MaybeRoom, person: string | null | undef
 export declare function syncStore(room: MaybeRoom): Store<Snapshot<SyncInfo | undefined>>;
 /** A URL for `<img>` or `<video>`, which is valid while the store has subscribers. It waits for a member that has the file. */
 export declare function fileUrlStore(room: MaybeRoom, file: SharedFile | null | undefined): Store<Snapshot<string | undefined, FileProgress>>;
+/** In a page: a part of `localStorage` for this profile and room, which is erased when the room is left. It is not encrypted, and never throws. */
+export declare function roomStorage(room: Room<any, any, any, any>): { getItem(name: string): string | null; setItem(name: string, text: string): void; removeItem(name: string): void };
 /** Moves a mark to the newest of `messages` that the user sees in the element `list`, whose rows need `data-message-id`. Returns a function that stops it. */
 export declare function markSeen(list: object, room: Room, messages: readonly RoomMessage[], mark?: string, filters?: UnreadFilters): () => void;

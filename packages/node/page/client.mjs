@@ -4,6 +4,7 @@ import { checkOptions } from "../options.mjs";
 import { eventFilter, Rooms } from "../rooms.mjs";
 import { refusalOf } from "../version.mjs";
 import { beginFeed, pageFeeds } from "./feeds.mjs";
+import { eraseLeftRooms } from "./room_storage.mjs";
 
 /** The call failed. Switch on `kind`; `message` is for humans. */
 export class KukuriError extends Error {
@@ -129,6 +130,7 @@ export function pageClient(link) {
     const mine = opened;
     const closedError = () => new KukuriError("rooms", { kind: "closed", message: "this node was closed: call Kukuri.open or connect again" });
     const feeds = pageFeeds(ask, closedError);
+    /** @type {Rooms} */
     const rooms = new Rooms(
       {
         call,
@@ -146,6 +148,7 @@ export function pageClient(link) {
         closing: (/** @type {Promise<unknown>} */ closed) => {
           if (opened === mine) closing ??= closed.then(() => void (closing = null));
         },
+        left: () => void eraseLeftRooms(rooms.id, call),
         close: async () => {
           if (opened === mine) opened = null;
           await Promise.all([feeds.close(), ask("unsubscribe", { feed }).catch(unlessClosed)]);
@@ -154,6 +157,7 @@ export function pageClient(link) {
       info.endpoint_id,
     );
     Object.assign(rooms, { offline: info.working_offline });
+    void eraseLeftRooms(rooms.id, call);
     void (async () => {
       let last = run;
       for await (const state of states()) {

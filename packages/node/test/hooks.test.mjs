@@ -12,14 +12,14 @@ import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 
 import { Kukuri, TestNetwork } from "kukuri-sidecar";
-import { useEntries, useEntry, useFileUrl, useJoinRequests, useMembers, useMessages, useName, useOffline, usePeople, useRoom, useRooms, useSync } from "kukuri-sidecar/react";
+import { useConnectionLost, useEntries, useEntry, useFileUrl, useJoinRequests, useMembers, useMessages, useName, useOffline, usePeople, useRoom, useRooms, useSync } from "kukuri-sidecar/react";
 import { entriesStore, entryStore, messagesStore } from "kukuri-sidecar/stores";
 import { createElement, memo, StrictMode } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 
 import { FOLLOW } from "../inside.mjs";
-import { MAX_APPENDED, MAX_UNSTORED } from "../stores/messages.mjs";
+import { MAX_APPENDED, MAX_UNREAD_REACH, MAX_UNSTORED } from "../stores/messages.mjs";
 import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { sendAlone } from "../testing/send_alone.mjs";
 
@@ -157,6 +157,41 @@ test("one change among 5,000 entries renders one row, also after a restart of th
   const removers = stores.map((store) => store.subscribe(() => {}));
   await eventually(() => stores.every((store) => store.getSnapshot().status === "ready"));
   for (const remove of removers) remove();
+});
+
+test("the connection is lost while the sidecar restarts", async (t) => {
+  const told = [];
+  const hook = mount(t, () => {
+    const snapshot = useConnectionLost(adaNode);
+    if (snapshot.data !== told.at(-1)) told.push(snapshot.data);
+    return snapshot;
+  });
+  await eventually(() => hook.now.status, "ready");
+  killSidecar(adaNode.sidecar.pid);
+  await eventually(() => told, [false, true, false]);
+});
+
+test("a list reaches back to its first unread message, up to a bound", async (t) => {
+  const ada = await group(t);
+  const ben = await benNode.join(await ada.invite());
+  t.after(() => ben.leave({ discard: true }));
+  await ben.admitted();
+  async function opened(room, numbers) {
+    await Promise.all(numbers.map((n) => room.send(n)));
+    await eventually(() => ada.count(), numbers.at(-1) + 1);
+    const store = messagesStore(ada, { fromUnread: true, pageSize: 3 });
+    const stop = store.subscribe(() => {});
+    await eventually(() => store.getSnapshot().status, "ready");
+    const { data, firstUnread } = store.getSnapshot();
+    stop();
+    return [data.length, data.find(({ id }) => id === firstUnread)?.data];
+  }
+  assert.deepEqual(await opened(ada, range(0, 10)), [3, undefined]);
+  assert.deepEqual(await opened(ben, range(10, 14)), [9, 10]);
+  assert.deepEqual(await opened(ada, range(14, 24)), [19, 10]);
+  assert.deepEqual(await opened(ben, range(24, 10 + MAX_UNREAD_REACH)), [MAX_UNREAD_REACH, 10]);
+  assert.deepEqual(await opened(ben, [10 + MAX_UNREAD_REACH]), [MAX_UNREAD_REACH, 11]);
+  for (const [room, more] of [[[ada], {}], [ada, { around: "id" }], [ada, { fromUnread: 1 }]]) assert.throws(() => messagesStore(room, { fromUnread: true, ...more }), /fromUnread/);
 });
 
 test("the guide's components list a request with its greeting as text, and say why one cannot write", async (t) => {

@@ -4,7 +4,9 @@ import "../testing/dom.mjs";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { JSDOM } from "jsdom";
 import { Button, Form } from "kukuri-sidecar/react";
+import { roomStorage } from "kukuri-sidecar/stores";
 import { act, createElement } from "react";
 import { createRoot } from "react-dom/client";
 
@@ -73,6 +75,24 @@ test("a button ignores clicks and keeps the focus until its action has ended, ev
   await act(async () => first.reject(new Error("No.")));
   await act(async () => button.click());
   assert.deepEqual(state(), [2, null, false]);
+});
+
+test("a room's draft stays stored until it is saved, even if the form has gone by then", async (t) => {
+  t.mock.method(console, "error", () => {});
+  const { find, show } = mount(t);
+  Object.defineProperty(globalThis, "localStorage", { value: new JSDOM("", { url: "http://localhost" }).window.localStorage, configurable: true });
+  t.after(() => delete globalThis.localStorage);
+  const room = { id: "garden", joinedAt: 1, members: [{ id: "ada" }] };
+  roomStorage(room).setItem("draft", "Beans");
+  for (const [end, left] of [["reject", "Beans"], ["resolve", null]]) {
+    const saving = later();
+    await show(Form, { label: "Text", button: "Save", room, draftKey: "draft", onSave: () => saving.promise });
+    await act(async () => find("button").click());
+    assert.deepEqual([find("input").value, roomStorage(room).getItem("draft")], ["", "Beans"]);
+    await show("p");
+    await act(async () => saving[end](new Error("No.")));
+    assert.equal(roomStorage(room).getItem("draft"), left);
+  }
 });
 
 test("a form takes the next text while it saves, and its button passes the focus to the field", async (t) => {

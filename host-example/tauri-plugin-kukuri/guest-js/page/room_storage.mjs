@@ -1,0 +1,1 @@
+../../../../packages/node/page/room_storage.mjs
