@@ -205,7 +205,9 @@ def test_a_keeper_is_no_person_and_serves_a_picture_and_old_messages(
         with window(display, tmp_path / "ada", network) as ada:
             ada.wait_for(NAME, ".topics")
             ada.click(".topics a")
-            ada.wait("picture", lambda: ada.run("return document.images[0]?.naturalWidth") == 960)
+            # The group may open at its first unread message.
+            scroll = "document.querySelector('.messages')?.scrollTo(0, 1e6)"
+            ada.wait("picture", lambda: ada.run(f"{scroll}; return document.images[0]?.naturalWidth") == 960)
             photograph(ada, "group-kept-picture")
             ada.reload()
             ada.wait("newest page", lambda: "Stop 119" in shown())

@@ -1,4 +1,4 @@
-"""`make app-test`: Kanoko's leave and invitations, in Chromium. Screenshots go to .cache/kanoko/."""
+"""`make app-test`: Kanoko's page in Chromium. Screenshots go to .cache/kanoko/."""
 
 import os
 import subprocess
@@ -22,3 +22,7 @@ def test_leaving_asks_only_if_something_would_be_lost() -> None:
 
 def test_the_list_of_invitations_tells_the_truth() -> None:
     run("test/invitations_page.mjs")
+
+
+def test_the_page_keeps_drafts_and_the_readers_place() -> None:
+    run("test/place_page.mjs")

@@ -25,7 +25,7 @@ export class Live {
 
   run() {
     void this.#watchProcess();
-    void this.#listen();
+    void this.#listen().catch(ignoreEnd);
     setInterval(() => this.#isRunning && !document.hidden && this.lookSoon(), 5000);
     setInterval(() => this.#isRunning && void this.#measure().catch(ignoreEnd), EVERY_MS);
   }
@@ -138,9 +138,9 @@ export class Live {
   startAgain = () => void start();
 }
 
-/** A process that has just ended has a successor, which brings us here again. */
+/** A process that has just ended has a successor, which brings us here again. The page says so if the host itself is gone. */
 export function ignoreEnd(error: unknown) {
-  if (!(error instanceof KukuriError && error.kind === "sidecar_ended")) throw error;
+  if (!(error instanceof KukuriError && (error.kind === "sidecar_ended" || error.kind === "closed"))) throw error;
 }
 
 export const reasonOf = (error: unknown) => (error instanceof KukuriError ? error.message : String(error));

@@ -5,6 +5,8 @@ import { amend, compareTimes, indexFor, type Message, messageOf } from "./world.
 
 export const PAGE_MESSAGES = 50;
 export const MAX_PAGES = 10;
+/** With more unread messages than this, a conversation opens at the oldest of the newest so many. */
+const MAX_UNREAD = 1000;
 
 export interface History {
   history(options?: HistoryOptions): Promise<HistoryPage>;
@@ -26,6 +28,8 @@ export class Pages {
   /** The message that the reader has jumped to, and whether it has yet to be scrolled into view. */
   hit: string | null = null;
   isJumping = false;
+  /** The first message that was unread when the conversation was opened. */
+  firstUnread: string | null = null;
   #pages: Page[] = []; // newest first
   #retracted = new Set<string>(); // while a page is on its way
   #changed = new Map<string, Message>(); // likewise
@@ -71,6 +75,15 @@ export class Pages {
   withStoredReactions(messages: Message[]): Message[] {
     const stored = new Map(this.messages.map(({ id, reactions }) => [id, reactions]));
     return messages.map((one) => ({ ...one, reactions: stored.get(one.id) }));
+  }
+
+  /** Reads the page around the first unread message, or else the newest. */
+  begin(): Promise<void> {
+    return this.#inTurn(async () => {
+      const first = (await this.room.history({ unread: "", limit: MAX_UNREAD })).messages.at(-1);
+      this.#pages = [await this.#read(first ? { around: first.id } : {})];
+      if (first) [this.firstUnread, this.isJumping, this.isFollowing] = [first.id, true, false];
+    });
   }
 
   older(): Promise<void> {

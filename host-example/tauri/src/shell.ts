@@ -26,6 +26,8 @@ export class Shell {
   chosen: string | null = null;
   /** A sentence for a moment, read aloud too. */
   notice = "";
+  /** The address at which it was said. */
+  #noticeAt = "";
   #noticeTimer: ReturnType<typeof setTimeout> | undefined;
   /** Why the text in the join field was refused; empty if it was not. */
   refusal = "";
@@ -109,6 +111,7 @@ export class Shell {
     const [at, id, person] = location.hash.slice(1).split("/");
     if (at === "topic" && id) this.page = { at, id, person };
     else this.page = { at: at === "network" || at === "settings" ? at : "welcome" };
+    if (location.hash !== this.#noticeAt) this.notice = "";
     this.asked = null;
     this.chosen = null;
     this.editing = this.picking = null;
@@ -139,7 +142,7 @@ export class Shell {
   }
 
   say(notice: string) {
-    this.notice = notice;
+    [this.notice, this.#noticeAt] = [notice, location.hash];
     this.draw();
     clearTimeout(this.#noticeTimer);
     if (notice) this.#noticeTimer = setTimeout(() => this.say(""), NOTICE_MS);

@@ -1,6 +1,7 @@
 /** Kanoko's topics are rooms: this joins them, and writes what happens in them into the world. */
 import { call, Kukuri } from "tauri-plugin-kukuri-api";
 import type { HistoryParams, JoinOptions, Room, RoomMessage, SharedFile, TopicInfo } from "tauri-plugin-kukuri-api";
+import { roomStorage } from "tauri-plugin-kukuri-api/stores";
 
 import { ignoreEnd } from "./live.ts";
 import { type History, PAGE_MESSAGES, Pages } from "./pages.ts";
@@ -27,6 +28,8 @@ export class Talks {
   search: Search | null = null;
   #displayed: Room | undefined;
   #person: string | null = null;
+  /** The conversation on the screen, once its first unread message is known. Only then may its mark move. */
+  #begun: string | null = null;
   #refresh: ReturnType<typeof setTimeout> | undefined;
   #rooms = new Map<string, Room>();
   #unread: Unread;
@@ -38,7 +41,7 @@ export class Talks {
     open: () => string | null,
     private readonly name: () => string,
   ) {
-    this.#unread = new Unread(world, changed, open);
+    this.#unread = new Unread(world, changed, () => (open() === this.#begun ? this.#begun : null));
   }
 
   async resume() {
@@ -122,7 +125,7 @@ export class Talks {
     if (room && room.access !== "keeper") void this.#unread.renew(room, person);
   }
 
-  /** Names the conversation on the screen, which begins with its newest page. */
+  /** Names the conversation on the screen, which begins at its first unread message. */
   display(id: string | null, person: string | null = null) {
     const room = id === null ? undefined : this.#rooms.get(id);
     if (room === this.#displayed && person === this.#person) return;
@@ -131,7 +134,32 @@ export class Talks {
     this.search?.close();
     this.search = history && new Search(history, this.changed);
     this.pages = history && new Pages(history);
-    void this.turn("refresh");
+    this.#begun = null;
+    if (room) void this.#begin(room.id, person);
+  }
+
+  async #begin(id: string, person: string | null) {
+    const { pages } = this;
+    // This fails outside a group and while the sidecar restarts. The way back in reads the newest page.
+    await pages?.begin().catch(() => {});
+    if (id !== this.#displayed?.id || person !== this.#person) return;
+    this.#begun = conversation(id, person);
+    this.recount(id, person);
+    this.#releasePhotos();
+    this.changed();
+  }
+
+  /** Null until the topic is open. */
+  storedDraft(id: string): string | null {
+    const room = this.#rooms.get(id);
+    return room ? (roomStorage(room).getItem("draft") ?? "") : null;
+  }
+
+  /** Lets what is being written to all outlast the window. A private draft is never stored. */
+  storeDraft(id: string) {
+    const [room, text] = [this.#rooms.get(id), this.world.drafts[id]];
+    if (room && text) roomStorage(room).setItem("draft", text);
+    else if (room && text === "") roomStorage(room).removeItem("draft");
   }
 
   async jump(message: string) {

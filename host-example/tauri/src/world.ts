@@ -222,8 +222,13 @@ export function forget(world: World, topic: string, id: string) {
   delete world.fates[id];
 }
 
+/** True while all that the world knows of others is out of date. */
+export const isLost = ({ process }: World): boolean => process.phase !== "running" && process.phase !== "starting";
+
 /** The other people in a topic, by one device each. A neighbour is here even without presence, as a plain iroh peer has none. */
-export function othersIn({ members, groups }: World, topic: TopicInfo): string[] {
+export function othersIn(world: World, topic: TopicInfo): string[] {
+  if (isLost(world)) return [];
+  const { members, groups } = world;
   const { topic_id, neighbors, standing } = topic;
   const keepers = keepersIn(topic);
   const here = [...new Set([...neighbors, ...(members[topic_id] ?? []).map(({ id }) => id)])].filter((key) => !keepers.includes(key));

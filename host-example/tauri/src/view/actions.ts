@@ -64,8 +64,7 @@ export function reactions(shell: Shell, topic: string, { id, reactions: given = 
   };
   const move = (event: KeyboardEvent) => {
     const { previousElementSibling: left, nextElementSibling: right } = event.target as Element;
-    if (event.key === "Escape") close(event);
-    else if (event.key === "ArrowLeft") (left as HTMLElement | null)?.focus();
+    if (event.key === "ArrowLeft") (left as HTMLElement | null)?.focus();
     else if (event.key === "ArrowRight") (right as HTMLElement | null)?.focus();
   };
   return html`
@@ -96,8 +95,7 @@ export function editor(shell: Shell, topic: string, message: Message) {
   };
   const press = (event: KeyboardEvent) => {
     if (isForInputMethod(event)) return;
-    if (event.key === "Escape") close();
-    else if (event.key === "Enter" && !event.shiftKey && event.target instanceof HTMLTextAreaElement) void save(event);
+    if (event.key === "Enter" && !event.shiftKey && event.target instanceof HTMLTextAreaElement) void save(event);
   };
   return html`<form class="editor" @submit=${save} @keydown=${press}>
     <textarea rows="2" maxlength=${MAX_TEXT_CHARS} aria-label=${words.editLabel} .value=${guard([], () => message.text)}></textarea>

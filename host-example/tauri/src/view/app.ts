@@ -83,6 +83,7 @@ function side(shell: Shell) {
 /** The sidecar itself does not run. */
 function trouble({ world, words, live }: Shell) {
   const { process } = world;
+  if (process.phase === "ended") return html`<div class="trouble" role="alert"><p><b>${words.online.ended}.</b> ${words.process.lost}</p></div>`;
   if (process.phase !== "failed" && process.phase !== "waiting") return nothing;
   const why = process.reason.kind === "profile_in_use" ? words.process.inUse : process.reason.message;
   return html`<div class="trouble" role="alert">

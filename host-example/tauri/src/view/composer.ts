@@ -28,6 +28,13 @@ export function composer(shell: Shell, id: string, person: string | null) {
     world.drafts[key] = text;
     if (field()?.dataset.for === key) field()!.value = text;
   };
+  const store = () => person === null && shell.talks.storeDraft(id);
+  const stored = person === null ? shell.talks.storedDraft(id) : null;
+  if (stored) world.drafts[key] ??= stored;
+  const type = (event: Event) => {
+    world.drafts[key] = (event.target as HTMLTextAreaElement).value;
+    store();
+  };
   const send = async (event: Event) => {
     event.preventDefault();
     const text = field()!.value.trim();
@@ -41,6 +48,7 @@ export function composer(shell: Shell, id: string, person: string | null) {
       write(`${text}\n${world.drafts[key] ?? ""}`.trim());
       shell.say(rulingOf(words, error) ?? reasonOf(error));
     }
+    store();
   };
   const name = person && shell.nameOfPerson(id, person);
   const hint = name ? words.partner.say(name) : shell.group ? words.partner.sayToAll : words.topic.say;
@@ -55,8 +63,8 @@ export function composer(shell: Shell, id: string, person: string | null) {
         data-for=${key}
         aria-label=${hint}
         placeholder=${hint}
-        .value=${guard([], () => world.drafts[key] ?? "")}
-        @input=${(event: Event) => (world.drafts[key] = (event.target as HTMLTextAreaElement).value)}
+        .value=${guard([stored === null], () => world.drafts[key] ?? "")}
+        @input=${type}
         @keydown=${(event: KeyboardEvent) => event.key === "Enter" && !event.shiftKey && !isForInputMethod(event) && send(event)}
       ></textarea>
       ${photoButton(shell, id, person)}

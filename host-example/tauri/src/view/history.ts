@@ -53,7 +53,7 @@ export function retractButton(shell: Shell, topic: string, id: string, isOwn: bo
 
 export function newestButton({ talks, words }: Shell) {
   const { pages } = talks;
-  if (!pages?.hasNewer && (!pages?.hit || pages.isFollowing)) return nothing;
+  if (!pages?.hasNewer && (!(pages?.hit || pages?.firstUnread) || pages.isFollowing)) return nothing;
   const back = () => {
     talks.toNewest();
     focusComposer();

@@ -40,7 +40,7 @@ function watch(shell: Shell, list: Element) {
 function notePlace({ talks: { pages }, draw }: Shell, list: Element) {
   if (!pages || pages.isJumping) return;
   const isAtEnd = below(list) < END_PX && !pages.hasNewer;
-  if (pages.hit && isAtEnd !== pages.isFollowing) draw(); // The way back comes or goes.
+  if ((pages.hit || pages.firstUnread) && isAtEnd !== pages.isFollowing) draw(); // The way back comes or goes.
   pages.isFollowing = isAtEnd;
 }
 
@@ -48,7 +48,7 @@ function showHit(shell: Shell, list: Element) {
   const { pages } = shell.talks;
   if (!pages?.isJumping) return;
   pages.isJumping = false;
-  const hit = list.querySelector("[data-hit]")?.getBoundingClientRect();
+  const hit = list.querySelector(pages.hit ? "[data-hit]" : ".first-unread")?.getBoundingClientRect();
   if (hit) list.scrollTop += hit.top - list.getBoundingClientRect().top - Math.max(0, list.clientHeight - hit.height) / 2;
   notePlace(shell, list);
 }

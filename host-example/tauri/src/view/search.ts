@@ -56,7 +56,7 @@ export function hits(shell: Shell) {
   return html`<div class="hits" @keydown=${(event: KeyboardEvent) => press(shell, event)}>
     <header>
       <small role="status">${search.isBusy ? words.busy : search.failure || count}</small>
-      <button class="quiet" @click=${() => close(shell)}>${words.close}</button>
+      <button class="quiet" @click=${() => closeSearch(shell)}>${words.close}</button>
     </header>
     <ul>
       ${repeat(
@@ -81,7 +81,7 @@ function hit(shell: Shell, { id, author, text, ts_ms }: Message, search: string)
   </li>`;
 }
 
-function close({ talks }: Shell) {
+export function closeSearch({ talks }: Shell) {
   field()!.value = "";
   talks.search?.close();
   focusComposer();
@@ -91,7 +91,7 @@ function press(shell: Shell, event: KeyboardEvent) {
   if (isForInputMethod(event)) return;
   const stops = Array.from(document.querySelectorAll<HTMLElement>("#search, .hits li button"));
   const at = stops.indexOf(event.target as HTMLElement);
-  if (event.key === "Escape") close(shell);
+  if (event.key === "Escape") closeSearch(shell);
   else if (event.key === "Enter" && at === 0) void shell.talks.search?.find(field()!.value);
   else if (event.key === "ArrowDown") stops[at + 1]?.focus();
   else if (event.key === "ArrowUp") stops[at - 1]?.focus();

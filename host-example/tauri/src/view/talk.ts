@@ -3,7 +3,7 @@ import { repeat } from "lit-html/directives/repeat.js";
 import type { TopicInfo } from "tauri-plugin-kukuri-api";
 
 import type { Shell } from "../shell.ts";
-import { conversation, fateOf, isMuted, isOutside, keepersIn, type Message, othersIn, titleOf } from "../world.ts";
+import { conversation, fateOf, isLost, isMuted, isOutside, keepersIn, type Message, othersIn, titleOf } from "../world.ts";
 import { actions, editor, reactions } from "./actions.ts";
 import { alone } from "./alone.ts";
 import { composer } from "./composer.ts";
@@ -32,7 +32,7 @@ export function talk(shell: Shell, id: string) {
   const others = topic ? othersIn(world, topic).length : 0;
   const keepers = topic ? keepersIn(topic).length : 0;
   const isOut = isOutside(topic);
-  const isAlone = topic?.standing ? !isOut && shell.group?.people.length === 1 : others + keepers === 0;
+  const isAlone = topic?.standing ? !isOut && shell.group?.people.length === 1 : others + keepers === 0 && !isLost(world);
   const here = others ? words.topic.here(others) : topic?.standing || keepers ? words.topic.nobody : words.topic.searching;
   const unsigned = world.unsigned[id];
   const header = html`
@@ -40,7 +40,7 @@ export function talk(shell: Shell, id: string) {
       <div>
         <h1>${topic ? titleOf(world, topic) : id.slice(0, 12)}</h1>
         ${topic ? access(shell, topic) : nothing}
-        ${isOut ? nothing : html`<p>${here}${keepers ? ` · ${words.topic.keepers(keepers)}` : ""}</p>`}
+        ${isOut || isLost(world) ? nothing : html`<p>${here}${keepers ? ` · ${words.topic.keepers(keepers)}` : ""}</p>`}
       </div>
       <button class="quiet" @click=${() => leave(shell, id)}>${words.topic.leave}</button>
     </header>
@@ -81,7 +81,8 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
   const isEditing = shell.editing === message.id;
   const fate = fateOf(shell.world, message);
   const isLastPassed = fate === "sent" && !(after && fateOf(shell.world, after) === "sent");
-  const opens = before?.author !== author || before.late !== late || ts_ms - before.ts_ms > BREATH_MS;
+  const isFirstUnread = message.id === shell.talks.pages?.firstUnread;
+  const opens = isFirstUnread || before?.author !== author || before.late !== late || ts_ms - before.ts_ms > BREATH_MS;
   const at = new Date(ts_ms);
   const time = at.toLocaleTimeString(choices.language, { hour: "numeric", minute: "2-digit" });
   const year = at.getFullYear() === new Date().getFullYear() ? undefined : "numeric";
@@ -89,6 +90,7 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
   const isNewDay = new Date(before?.ts_ms ?? Date.now()).toDateString() !== at.toDateString();
   const how = message.via ? words.topic.by(shell.nameOf(message.via), message.hops ?? 0) : "";
   return html`
+    ${isFirstUnread ? html`<li class="first-unread">${words.topic.firstUnread}</li>` : nothing}
     ${isNewDay ? html`<li class="day"><span>${day}</span></li>` : nothing}
     <li class="message" ?data-opens=${opens || isNewDay} ?data-own=${isOwn} ?data-hit=${message.id === shell.talks.pages?.hit} title=${how}>
       ${opens || isNewDay

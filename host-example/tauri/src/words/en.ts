@@ -152,7 +152,7 @@ export const en = {
     down: "Nobody can be reached",
     waiting: "The network part stopped and starts again",
     failed: "The network part cannot start",
-    ended: "Ending …",
+    ended: "The connection is lost",
   },
 
   topic: {
@@ -171,6 +171,7 @@ export const en = {
       hops > 0 ? `Signed. Came by way of ${name}, ${hops + 1} steps` : `Signed. Came straight from its author`,
     gap: "Some messages may be missing here. Nobody could pass them on.",
     unsigned: "Somebody here writes without a signature. Those messages are not shown.",
+    firstUnread: "↓ New messages",
     away: "↑ Said before you came",
     quiet: "Nothing was said yet. You could begin.",
   },
@@ -468,6 +469,7 @@ export const en = {
 
   process: {
     retry: "Start now",
+    lost: "Until it is back, nothing is sent, and what you see may be out of date.",
     inUse: "Kanoko is already open in another window.",
   },
 };
