@@ -57,7 +57,9 @@ export function Title({ label, value, onSave }: TextProps & { value: string }) {
         onBlur={() => run(save)}
         onKeyDown={({ key, nativeEvent, currentTarget }) => {
           if (key === "Enter" && !nativeEvent.isComposing) currentTarget.blur();
-          if (key === "Escape") setDraft(null);
+          if (key !== "Escape" || nativeEvent.isComposing || draft === null) return;
+          nativeEvent.preventDefault(); // The dialog around it stays open.
+          setDraft(null);
         }}
       />
       {problem}

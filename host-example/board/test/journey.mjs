@@ -102,6 +102,10 @@ step("both move cards while Ben is offline, and end with the same board", async 
   await ada.drag(FENCE, "Doing");
   await ben.drag(KEYS, "Done"); // the later move of the same card
   await ben.card(FENCE).click();
+  const title = ben.page.getByLabel("Card title");
+  await title.fill("A slip");
+  await title.press("Escape"); // It ends the edit, and leaves the dialog open.
+  assert.deepEqual([await ben.page.getByRole("dialog").count(), await title.inputValue()], [1, FENCE]);
   await ben.type("Card title", `${FENCE} and gate`);
   await ben.type("Write a comment", "The gate needs a new hinge too.");
   await ben.click("Close");
