@@ -63,7 +63,6 @@ await withApp({ name, onlyKeys, viewport: onlyKeys ? WIDE : NARROW }, async ({ o
   await cem.sees("Only admins can post in this group.");
   await ada.press(announcements);
   await ada.page.getByRole("switch", { checked: false }).waitFor();
-  await ada.press("Dismiss");
 
   // He spams. Ada deletes one message, and then removes him and hides the rest.
   for (const n of [1, 2, 3]) await cem.type("Message", `Cheap watches ${n}`);

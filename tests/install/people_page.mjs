@@ -56,7 +56,7 @@ try {
   await field("Message").fill("Only for the choir");
   await click("Leave");
   await answer("Leave");
-  await page.waitForFunction(() => !Object.values(sessionStorage).includes("Only for the choir"));
+  await page.waitForFunction(() => !Object.values(localStorage).includes("Only for the choir"));
   await page.reload();
   assert.equal(await field("Message").inputValue(), "Beans\nPeas\nKale");
   await shoot("draft");

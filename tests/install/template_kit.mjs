@@ -13,9 +13,21 @@ const MOST_TABS = 80;
 
 export const [WIDE, NARROW] = [{ width: 960, height: 700 }, { width: 360, height: 640 }];
 
-/** Runs `story` with `open(profile)`, which gives a `Tab`, and `nodeOf(profile)`. `name` begins the names of its screenshots. */
-export async function withApp({ name, viewport = WIDE, onlyKeys = false, mode = "test" }, story) {
-  const server = await createServer({ mode, logLevel: "warn", server: { host: "127.0.0.1", port: 0 } });
+/**
+ * Runs `story` with `open(profile)`, which gives a `Tab`, and `nodeOf(profile)`. `name` begins the names of its screenshots.
+ * `withoutServer(work)` stops Vite, and starts it again after that work.
+ */
+export async function withApp({ name, viewport = WIDE, onlyKeys = false, mode = "test", plugins = [] }, story) {
+  const serve = (port) => createServer({ mode, plugins, logLevel: "warn", server: { host: "127.0.0.1", port } });
+  let server = await serve(0);
+  const nodeOf = (profile) => server.config.plugins.find((plugin) => plugin.name === "kukuri").api.node(profile);
+  async function withoutServer(work) {
+    const { port } = server.httpServer.address();
+    await server.close();
+    await work();
+    server = await serve(port);
+    await server.listen();
+  }
   const browser = await startBrowser();
   async function open(profile) {
     const page = await browser.newPage();
@@ -26,7 +38,7 @@ export async function withApp({ name, viewport = WIDE, onlyKeys = false, mode = 
   }
   try {
     await server.listen();
-    await story({ open, nodeOf: server.config.plugins.find((plugin) => plugin.name === "kukuri").api.node });
+    await story({ open, nodeOf, withoutServer });
     assert.deepEqual(browser.errors, []);
   } finally {
     await Promise.all([browser.close(), server.close()]);
@@ -94,6 +106,7 @@ class Tab {
   }
 
   async go(place) {
+    await this.page.getByRole("navigation").waitFor();
     if (await this.button(/^Menu/).isVisible()) await this.press(/^Menu/);
     await this.press(place);
   }

@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 SCREENSHOTS = ROOT / ".cache/template"
 STORIES = ("admin", "member", "using", "unsaved", "leave", "upload", "move", "pictures", "groups")
+STORIES += ("place", "drafts")
 MAX_PICTURE_BYTES = 100_000
 
 
@@ -56,6 +57,15 @@ def test_the_pictures_of_the_manual_can_be_made(project: Path, tmp_path: Path) -
 
 def test_the_page_takes_everyday_input(project: Path) -> None:
     run(project, "using_page.mjs")
+
+
+def test_the_chat_keeps_the_readers_place(project: Path) -> None:
+    run(project, "place_page.mjs")
+
+
+def test_a_draft_outlasts_its_window_and_a_lost_connection(project: Path, tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+    run(project, "drafts_page.mjs")
 
 
 def test_leaving_asks_only_if_something_would_be_lost(project: Path) -> None:

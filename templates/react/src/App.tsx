@@ -1,12 +1,13 @@
 import { userMessage } from "kukuri-sidecar/page";
 import { AskToUnlock, useAccount, useRooms } from "kukuri-sidecar/react";
+import { roomStorage } from "kukuri-sidecar/stores";
 import { useEffect, useState } from "react";
 
 import { Chat } from "./chat/Chat";
 import { Devices } from "./devices/Devices";
 import { Menu } from "./Menu";
 import { type Connection, OPTIONS } from "./model";
-import { publicLinkKeyOf } from "./shared/leave";
+import { Disconnected } from "./shared/Disconnected";
 import { Notices } from "./shared/Notices";
 import { Unsaved } from "./shared/Unsaved";
 import { Welcome } from "./Welcome";
@@ -32,7 +33,7 @@ export function App({ node }: { node: Connection }) {
     if (!ACCOUNT_LINK_OR_SECRET.test(text)) {
       const room = await join(text, greeting ? { greeting } : {});
       // A later greeting needs the link again. A personal invitation is a secret, and is not kept.
-      if (room.awaitsApproval) localStorage.setItem(publicLinkKeyOf(room), text);
+      if (room.awaitsApproval) roomStorage(room).setItem("link", text);
       choose(room.id);
     } else if (hasAccount) {
       throw new Error("This adds a device to an account, but this device has one. See Devices.");
@@ -60,8 +61,9 @@ export function App({ node }: { node: Connection }) {
     <AskToUnlock node={node}>
       <Menu title={TITLE} rooms={rooms} chosen={chosen} onChoose={choose} />
       <div className="pane">
+        <Disconnected node={node} />
         <Unsaved node={node} />
-        <Notices roomId={room?.id}>
+        <Notices place={chosen}>
           {room && <Chat key={room.id} node={node} room={room} />}
           {chosen === "new" && <Welcome title={TITLE} onCreate={createGroup} onJoin={accept} />}
           <Devices node={node} room={rooms[0]} pasted={pasted} hidden={chosen !== "devices"} />

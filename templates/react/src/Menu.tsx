@@ -3,6 +3,7 @@ import { type ComponentProps, useRef, useState } from "react";
 
 import type { Group } from "./model";
 import { Avatar } from "./shared/Avatar";
+import { useEscape } from "./shared/escape";
 
 type Props = {
   title: string;
@@ -15,10 +16,15 @@ type Props = {
 export function Menu({ title, rooms, chosen, onChoose }: Props) {
   const [isOpen, setOpen] = useState(false);
   const toggle = useRef<HTMLButtonElement>(null);
+  useEscape(isOpen, close);
+
+  function close() {
+    toggle.current?.focus(); // In a narrow window, the links are about to be hidden.
+    setOpen(false);
+  }
 
   function go(place: string) {
-    toggle.current?.focus(); // In a narrow window, the link is about to be hidden.
-    setOpen(false);
+    close();
     onChoose(place);
   }
 

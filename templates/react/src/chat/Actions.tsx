@@ -64,9 +64,9 @@ export function Actions({ room, message, tabIndex, isMine, isEditing, onEdit }: 
           );
         })}
       {(isEditing || (isMine && isActive && !info.ruling)) && (
-        <button {...chip} onClick={onEdit}>
+        <Button {...chip} action={onEdit}>
           {isEditing ? "Cancel" : "Edit"}
-        </button>
+        </Button>
       )}
       {((isMine && isActive) || mayModerate) && (
         <Button

@@ -1,10 +1,11 @@
 import { useRoom, useUnread } from "kukuri-sidecar/react";
-import { type MouseEvent, useState } from "react";
+import { useState } from "react";
 
 import { AdminTab } from "../admin/AdminTab";
 import { RequestCount } from "../admin/Requests";
 import { type Connection, type Group, isAdmin } from "../model";
 import { PeopleTab } from "../people/PeopleTab";
+import { useEscape } from "../shared/escape";
 import { Header } from "./Header";
 import { Invitation, InvitationWarnings } from "./Invitation";
 import { MessagesTab } from "./MessagesTab";
@@ -18,19 +19,12 @@ const TABS: Tab[] = [
   { name: "Admin", Panel: AdminTab, Badge: RequestCount, forAdmins: true },
 ];
 
-/**
- * An action can be over between the two halves of a double click. The second half would then
- * invite again, or approve whoever has moved up in the list.
- */
-function ignoreSecondClick(event: MouseEvent) {
-  if (event.detail > 1) event.stopPropagation();
-}
-
 export function Chat({ node, room }: { node: Connection; room: Group }) {
   const { name, role } = useRoom(room).data ?? room;
   const unread = useUnread(room).data;
   const [made, setMade] = useState<{ id: string | null; invitation: string } | null>(null);
   const tabs = TABS.filter(({ forAdmins }) => !forAdmins || isAdmin(role));
+  useEscape(made !== null, () => setMade(null));
 
   async function invite() {
     setMade(await room.invite({ withNotes: true }));
@@ -38,9 +32,9 @@ export function Chat({ node, room }: { node: Connection; room: Group }) {
 
   const title = name ?? "Unnamed group";
   return (
-    <main className="chat" onClickCapture={ignoreSecondClick}>
+    <main className="chat">
       <title>{unread > 0 ? `(${unread}) ${title}` : title}</title>
-      <Header room={room} title={title} onInvite={invite} />
+      <Header node={node} room={room} title={title} onInvite={invite} />
       {made && (
         <Invitation room={room} id={made.id} text={made.invitation} onClose={() => setMade(null)} />
       )}

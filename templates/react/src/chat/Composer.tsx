@@ -1,7 +1,6 @@
 import { Form, type RoomInfo, useAccount, useAction, useName, useRoom } from "kukuri-sidecar/react";
 
 import { type Connection, type Group, MAX_FILE_MB, mayTakePart } from "../model";
-import { draftKeyOf } from "../shared/leave";
 import { NameForm } from "../shared/NameForm";
 import { Greeting } from "./Greeting";
 
@@ -41,10 +40,11 @@ export function Composer({ node, room, onSent }: Props) {
   const info = useRoom(room).data ?? room;
   const myName = useName(room, info.person);
   const accountName = useAccount(node).data?.name; // It is copied into each group.
-  const { run, problem } = useAction();
+  const { run, problem, clear } = useAction();
 
   async function send(text: string) {
     await room.send({ text });
+    clear();
     onSent();
   }
 
@@ -92,7 +92,8 @@ export function Composer({ node, room, onSent }: Props) {
         className="form"
         label="Message"
         button="Send"
-        draftKey={draftKeyOf(room)}
+        room={room}
+        draftKey="draft"
         onSave={send}
       />
       {problem && <p role="alert">{problem}</p>}

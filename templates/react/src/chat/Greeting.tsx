@@ -1,13 +1,13 @@
 import { Form } from "kukuri-sidecar/react";
+import { roomStorage } from "kukuri-sidecar/stores";
 import { useState } from "react";
 
 import { type Connection, type Group, OPTIONS } from "../model";
-import { publicLinkKeyOf } from "../shared/leave";
 
 /** For somebody who waits for approval. Joining again by the same link replaces the greeting. */
 export function Greeting({ node, room }: { node: Connection; room: Group }) {
   const [saved, setSaved] = useState("");
-  const link = localStorage.getItem(publicLinkKeyOf(room));
+  const link = roomStorage(room).getItem("link");
   if (!link) return null;
 
   const save = async (greeting: string) => {

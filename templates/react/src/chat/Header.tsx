@@ -1,14 +1,14 @@
 import { Button, usePeople, useRoom } from "kukuri-sidecar/react";
 
-import { type Group, isAdmin } from "../model";
+import { type Connection, type Group, isAdmin } from "../model";
 import { useLeave } from "../shared/leave";
 import { labelOf } from "../shared/names";
 import { Points } from "../shared/Points";
 import { Status } from "./Status";
 
-type Props = { room: Group; title: string; onInvite: () => Promise<void> };
+type Props = { node: Connection; room: Group; title: string; onInvite: () => Promise<void> };
 
-export function Header({ room, title, onInvite }: Props) {
+export function Header({ node, room, title, onInvite }: Props) {
   const { role } = useRoom(room).data ?? room;
   const people = usePeople(room).data;
   const { preview, leaveGroup } = useLeave();
@@ -39,7 +39,7 @@ export function Header({ room, title, onInvite }: Props) {
           Leave
         </Button>
       </div>
-      <Status room={room} />
+      <Status node={node} room={room} />
     </header>
   );
 }

@@ -4,6 +4,7 @@ import { memo, useRef, useState } from "react";
 
 import type { Group, Post } from "../model";
 import { Avatar } from "../shared/Avatar";
+import { useEscape } from "../shared/escape";
 import { useLabel } from "../shared/names";
 import { Actions, Reactions } from "./Actions";
 import { Attachment } from "./Attachment";
@@ -31,11 +32,16 @@ export const Message = memo(function Message({ room, message, lastTime, lastPers
   const [hasFocus, setHasFocus] = useState(false);
   const row = useRef<HTMLElement>(null);
   const tabIndex = hasFocus ? 0 : -1;
+  useEscape(isEditing, stopEditing);
+
+  function stopEditing() {
+    row.current?.focus();
+    setEditing(false);
+  }
 
   async function save(text: string) {
     await room.edit(id, { text });
-    row.current?.focus();
-    setEditing(false);
+    stopEditing();
   }
 
   const isNewDay = !lastTime || dayOf(lastTime) !== dayOf(time);

@@ -1,6 +1,14 @@
 import { userMessage } from "kukuri-sidecar/page";
 import { useMarkRead, useMessages, usePeople, useRoom } from "kukuri-sidecar/react";
-import { type KeyboardEvent, type RefObject, useEffect, useId } from "react";
+import {
+  Fragment,
+  type KeyboardEvent,
+  type MouseEvent,
+  type RefObject,
+  useEffect,
+  useId,
+  useLayoutEffect,
+} from "react";
 
 import { type Group, isAdmin } from "../model";
 import { keepFocus } from "../shared/focus";
@@ -50,10 +58,23 @@ export function Messages({ ref, room }: { ref: RefObject<HTMLDivElement | null>;
     error,
     hasOlder,
     loadOlder,
-  } = useMessages(room, { folded: true });
+    firstUnread,
+  } = useMessages(room, { folded: true, fromUnread: true });
   const rows = useMarkRead(room, messages);
   const hintId = useId();
   useEffect(() => keepFocus(ref.current!), [ref]);
+  // This comes before the first paint, so the messages further down stay unread.
+  useLayoutEffect(() => {
+    ref.current!.querySelector(".unread-line")?.scrollIntoView();
+  }, [ref, firstUnread]);
+
+  function showOlder(event: MouseEvent) {
+    // The button moves up and away, so the arrow keys go on from the message below it.
+    const isByKey = event.detail === 0;
+    if (isByKey)
+      ref.current!.querySelector<HTMLElement>(".message")?.focus({ preventScroll: true });
+    loadOlder();
+  }
 
   return (
     <>
@@ -72,22 +93,24 @@ export function Messages({ ref, room }: { ref: RefObject<HTMLDivElement | null>;
         {status === "ready" && messages.length === 0 && !hasOlder && <Empty room={room} />}
         <div ref={rows} className="log-rows">
           {hasOlder && (
-            <button className="older small" tabIndex={-1} onClick={loadOlder}>
+            <button className="older small" tabIndex={-1} onClick={showOlder}>
               Older messages
             </button>
           )}
           {messages.map((message, at) => (
-            <Message
-              key={message.id}
-              room={room}
-              message={message}
-              lastTime={messages[at - 1]?.time}
-              lastPerson={messages[at - 1]?.person}
-            />
+            <Fragment key={message.id}>
+              {message.id === firstUnread && <p className="unread-line hint">New messages</p>}
+              <Message
+                room={room}
+                message={message}
+                lastTime={messages[at - 1]?.time}
+                lastPerson={message.id === firstUnread ? undefined : messages[at - 1]?.person}
+              />
+            </Fragment>
           ))}
         </div>
       </div>
-      {error && (
+      {error && error.kind !== "closed" && (
         <p className="banner" role="alert">
           {userMessage(error)}
         </p>

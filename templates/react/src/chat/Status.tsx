@@ -1,6 +1,6 @@
-import { useMembers, usePeople, useRoom, useSync } from "kukuri-sidecar/react";
+import { useConnectionLost, useMembers, usePeople, useRoom, useSync } from "kukuri-sidecar/react";
 
-import type { Group } from "../model";
+import type { Connection, Group } from "../model";
 import { labelOf } from "../shared/names";
 
 const MOST_NAMES = 3;
@@ -13,7 +13,7 @@ function onlineText(names: string[]) {
 }
 
 /** Who is online, and whether another device has all that this one wrote. */
-export function Status({ room }: { room: Group }) {
+export function Status({ node, room }: { node: Connection; room: Group }) {
   const { person: me, standing } = useRoom(room).data ?? room;
   const people = usePeople(room).data;
   const online = new Set(useMembers(room).data.map(({ person }) => person));
@@ -21,7 +21,15 @@ export function Status({ room }: { room: Group }) {
   const others = people.filter(({ person }) => person !== me && online.has(person));
   const names = others.map(({ person, name }) => labelOf(people, person, name));
   const isActive = standing === "active";
+  const isLost = useConnectionLost(node).data;
 
+  if (isLost) {
+    return (
+      <p className="chat-status hint">
+        <span className="presence">Not connected</span>
+      </p>
+    );
+  }
   return (
     <p className="chat-status hint">
       {isActive && (

@@ -1,23 +1,33 @@
-// Only http and https. Brackets belong to an address in pairs, and a full stop at its end does not.
-const WEB_ADDRESS = /\b(https?:\/\/(?:[^\s<>"()\p{C}]|\([^\s<>"()\p{C}]*\))+(?<![.,;:!?'\]”’]))/iu;
+import { LinkifyIt } from "linkify-it";
+import type { ReactNode } from "react";
 
-/** A message stays text, except that its web addresses open in the browser. */
+const linkify = new LinkifyIt();
+
+/** A message stays text, except that its http and https addresses open in the browser. */
 export function Text({ text, tabIndex }: { text: string; tabIndex: number }) {
-  // `split` puts the addresses at the odd places.
-  return text.split(WEB_ADDRESS).map((part, at) =>
-    at % 2 === 0 ? (
-      part
-    ) : (
+  // An invisible character ends an address, as it could disguise the rest.
+  const visible = text.replace(/\p{Cf}/gu, (found) => " ".repeat(found.length));
+  const parts: ReactNode[] = [];
+  let end = 0;
+
+  // The library finds the end. It would miss a start without a space, as is usual in Japanese.
+  for (const { index } of text.matchAll(/\bhttps?:\/\//gi)) {
+    const address = index >= end && linkify.matchAtStart(visible.slice(index))?.raw;
+    if (!address) continue;
+    parts.push(
+      text.slice(end, index),
       <a
-        key={at}
-        href={part}
+        key={index}
+        href={address}
         target="_blank"
         rel="noreferrer"
         draggable={false}
         tabIndex={tabIndex}
       >
-        {part}
-      </a>
-    ),
-  );
+        {address}
+      </a>,
+    );
+    end = index + address.length;
+  }
+  return [...parts, text.slice(end)];
 }

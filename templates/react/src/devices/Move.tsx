@@ -2,7 +2,6 @@ import { Button, useAccount, useSettings } from "kukuri-sidecar/react";
 import { useRef, useState } from "react";
 
 import type { Connection } from "../model";
-import { clearStorageOf } from "../shared/leave";
 import { Points } from "../shared/Points";
 import { useTell } from "../shared/tell";
 import { useAccountWords } from "./words";
@@ -84,10 +83,8 @@ export function FinishMove({ node, id }: Props) {
   }
 
   async function finish() {
-    const rooms = await (await node).remembered();
     const options = { without: named.current, removeFiles: true };
-    const { moved, incomplete, notes } = await account.finishMove(newId, options).catch(explain);
-    rooms.filter((room) => moved.includes(room.id)).forEach(clearStorageOf);
+    const { incomplete, notes } = await account.finishMove(newId, options).catch(explain);
     const text =
       incomplete.length > 0
         ? "This device has left the account. The groups that are still listed here have not moved."
