@@ -27,7 +27,12 @@ function Announcements({ room }: { room: Group }) {
 
   async function toggle() {
     const result = await room.setAdminsOnly(!adminsOnly);
-    tellNotes(adminsOnly ? "Everybody can post again." : "Now only admins can post.", result);
+    const isUndone = () => room.adminsOnly === adminsOnly;
+    tellNotes(
+      adminsOnly ? "Everybody can post again." : "Now only admins can post.",
+      result,
+      isUndone,
+    );
   }
 
   return (

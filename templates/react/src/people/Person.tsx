@@ -27,7 +27,12 @@ export function Person({ room, person, role, readOnly, state }: Props) {
 
   async function toggleReadOnly() {
     const result = await room.setReadOnly(person, !readOnly);
-    tellNotes(readOnly ? `${name} can write again.` : `${name} is now read-only.`, result);
+    const isUndone = () => room.people.find((one) => one.person === person)?.readOnly !== !readOnly;
+    tellNotes(
+      readOnly ? `${name} can write again.` : `${name} is now read-only.`,
+      result,
+      isUndone,
+    );
   }
 
   return (
