@@ -148,7 +148,8 @@ test("each permission grants its methods and no others", LIMIT, async () => {
   const { methods } = JSON.parse(await readFile(new URL("../../../rpc-schema/openrpc.json", import.meta.url)));
   for (const [set, granted] of Object.entries(SETS)) {
     const { node, served } = await page({ permissions: ["core:default", "default", `kukuri:${set}`] });
-    for (const { name } of methods.filter(({ name }) => name !== "topic.invite")) {
+    // These two need a second permission, which other tests check.
+    for (const { name } of methods.filter(({ name }) => !["topic.invite", "account.finish_move"].includes(name))) {
       const isGranted = [...SETS.default.methods, ...granted.methods].includes(name);
       await assert.rejects(node.call(name, { no_such_param: 1 }), isGranted ? { kind: "invalid_params" } : REFUSED, `${set}: ${name}`);
     }
