@@ -77,7 +77,7 @@ export async function bindStore(store, room, options = {}) {
       const checks = [];
       store.transaction(() => {
         if (!hasBegun) return; // Inside a transaction that the app holds open, the changes would count as its own.
-        for (const home of rows.dirty) checks.push([home, view.show(home, rows.read(home))]);
+        view.batch(() => rows.dirty.forEach((home) => checks.push([home, view.show(home, rows.read(home))])));
         rows.dirty.clear();
         rows.hidden.clear();
       });

@@ -5,6 +5,7 @@ import { isBytes } from "../payload.mjs";
 
 /** The keys of one write, their bytes, and the bytes of its values, as in wire/state.py. */
 const WRITE_LIMITS = [256, 64 << 10, 256 << 10];
+const UNESCAPED_KEY = /^[^%/\p{Cc}]*(\/[^%/\p{Cc}]*){0,2}$/u;
 const utf8 = new TextEncoder();
 
 export const keyOf = (/** @type {string[]} */ ...ids) => ids.map((id) => id.replace(/[%/\p{Cc}]/gu, encodeURIComponent)).join("/");
@@ -14,6 +15,7 @@ export const idsOf = (/** @type {string} */ key) => key.split("/").map(decodeURI
 
 /** Only what `keyOf` can give is a key, so that no cell has two. @param {string} key */
 export function isKey(key) {
+  if (UNESCAPED_KEY.test(key)) return true;
   try {
     const ids = idsOf(key);
     return ids.length <= 3 && keyOf(...ids) === key;

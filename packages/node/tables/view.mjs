@@ -7,6 +7,9 @@ import { putCell, putValue } from "./internals.mjs";
 
 /** @import { Row, Store } from "tinybase/store" */
 
+/** Whether a store without a schema takes it as it is. TinyBase marks its own encodings with these two characters. @param {unknown} cell */
+const isSimple = (cell) => (typeof cell === "string" ? !/^[\ufffc\ufffd]/.test(cell) : typeof cell === "boolean" || Number.isFinite(cell));
+
 export class View {
   #store;
   #probe;
@@ -23,6 +26,11 @@ export class View {
   /** @param {string} table @param {Row} row */
   isValid(table, row) {
     return this.#probe.delTables().setRow(table, "", row).hasTables();
+  }
+
+  /** Most of the cost of checking a row is the end of the probe's transaction, so many rows share one. @param {() => void} showAll */
+  batch(showAll) {
+    this.#probe.transaction(showAll);
   }
 
   /** Whether the schema refuses a row without cells. @param {string} table */
@@ -44,9 +52,15 @@ export class View {
       return () => !values.has(home) || isUnedited(value, store.getValue(table));
     }
     const cells = [...values].flatMap(([key, value]) => (key === home ? [] : [[decodeURIComponent(key.slice(home.length + 1)), value]]));
-    const row = values.get(home) === true && this.isValid(table, Object.fromEntries(cells)) ? this.#probe.getRow(table, "") : {};
+    const row = values.get(home) === true ? this.#allowed(table, Object.fromEntries(cells)) : {};
     for (const [cell, value] of Object.entries(row)) putCell(store, table, id, cell, value);
     for (const cell of store.getCellIds(table, id)) if (!Object.hasOwn(row, cell)) putCell(store, table, id, cell, undefined);
     return () => cells.every(([cell]) => !Object.hasOwn(row, cell) || isUnedited(row[cell], store.getCell(table, id, cell)));
+  }
+
+  /** Returns the row with its defaults, and without the cells that the store would refuse. @param {string} table @param {Row} row */
+  #allowed(table, row) {
+    if (Object.keys(this.#tables).length === 0 && Object.values(row).every(isSimple)) return row;
+    return this.isValid(table, row) ? this.#probe.getRow(table, "") : {};
   }
 }

@@ -28,6 +28,14 @@ async function pair(rows, hers, his) {
   return [ada, ben];
 }
 
+test("a store without a schema leaves out each cell that TinyBase reserves, also among simple ones", async () => {
+  const ada = await fresh();
+  await put(benRoom, ada, { "t/a": true, "t/a/x": '\ufffd{"y":1}', "t/a/y": 1, "t/b": true, "t/b/x": "\ufffc", "t/b/y": "z", "t/c": true, "t/c/__proto__": false });
+  await until(() => ada.store.hasTables());
+  assert.equal(ada.store.getTablesJson(), '{"t":{"a":{"y":1},"b":{"y":"z"},"c":{"__proto__":false}}}');
+  assert.deepEqual(ada.errors, []);
+});
+
 test("a write that a ruling forbids is rolled back, and its error names the ruling", async () => {
   const [, ben] = await pair({ a: { title: "Milk" } });
   await room.setAdminsOnly();
