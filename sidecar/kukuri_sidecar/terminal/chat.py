@@ -146,9 +146,9 @@ class Chat:
         if not self._as_json:
             self.say(f"-- {text} --", style="dim")
 
-    def _remark(self, head: str, text: str) -> None:
+    def _remark(self, lines: Iterable[tuple[str, str]]) -> None:
         if not self._as_json:
-            self.say(head, text, style="dim")
+            self._say_all(lines, "dim")
 
     def _tell(self, line: Json) -> None:
         if self._as_json:
@@ -246,11 +246,17 @@ class Chat:
 
     def say(self, head: str, text: str = "", *, style: str = "") -> None:
         """Print a line."""
-        from rich.text import Text
+        self._say_all([(head, text)], style)
 
-        line = Text.assemble((plain(head), style), plain(text))
+    def _say_all(self, lines: Iterable[tuple[str, str]], head_style: str) -> None:
+        """Print the lines at once, and as segments, as rich's layout of a text costs more than the rest."""
+        from rich.segment import Segment, Segments
+
+        style, parts = self._screen.get_style(head_style), []
+        for head, text in lines:
+            parts += [Segment(plain(head), style), Segment(plain(text)), Segment.line()]
         # Soft wrapping adds no line breaks, so a long line can be copied in one piece.
-        self._print(lambda: self._screen.print(line, soft_wrap=True))
+        self._print(lambda: self._screen.print(Segments(parts), soft_wrap=True))
 
     def _print(self, write: Callable[[], None]) -> None:
         if self.editor:

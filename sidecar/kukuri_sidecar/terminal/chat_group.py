@@ -68,17 +68,17 @@ def invitation_label(role: str, made: Json) -> str:
 
 
 class ChatGroup:
-    """One group. ``say`` prints a remark and the text after it; ``tell`` prints a line for programs."""
+    """One group. ``say`` prints remarks, each with the text after it; ``tell`` a line for programs."""
 
-    def __init__(self, say: Callable[[str, str], None], tell: Callable[[Json], None]) -> None:
-        self._say, self._tell = say, tell
+    def __init__(self, say: Callable[[list[tuple[str, str]]], None], tell: Callable[[Json], None]) -> None:
+        self._say_all, self._tell = say, tell
         self._names: dict[str, str] = {}  # By person, and kept when it goes offline.
         self._current: set[str] = set()  # The persons whose name comes from their presence.
         self._own_id = self._own_person = self.topic_id = ""
         self._is_removed = False
         self._is_in_doubt = False
         self._asked: str | None = None  # Our own id, if its removal has just been refused.
-        self.moderation = ChatModeration(self._call, say, self.label, self._person_named)
+        self.moderation = ChatModeration(self._call, self._say, self.label, self._person_named)
 
     def open(self, host: Host, own_id: str, params: Json) -> None:
         """Join by ``invitation``, or open or make the group ``name``. Raises UnusableInput and RpcError."""
@@ -219,15 +219,17 @@ class ChatGroup:
                 who, device = self.label(one["person"] or ""), (one["endpoint_id"] or "")[:SHORT]
                 self._say(_CHANGES[one["change"]].format(who=who, device=device, role=one["role"]), "")
 
+    def _say(self, head: str, text: str) -> None:
+        self._say_all([(head, text)])
+
     def _show_people(self) -> None:
-        members = self._call("group.members")
+        members, lines = self._call("group.members"), []
         for one in members["people"]:
             devices = " ".join(device[:SHORT] for device in one["devices"]) or "none"
             excess = "; came by an invitation that was used too often" if one["excess"] else ""
             marks = ("; read-only" if one["read_only"] else "") + excess
-            self._say(f"{one['role']:<7}", f"{self.label(one['person'])}  devices: {devices}{marks}")
-        for keeper in members["keepers"]:
-            self._say("keeper ", keeper[:SHORT])
+            lines.append((f"{one['role']:<7}", f"{self.label(one['person'])}  devices: {devices}{marks}"))
+        self._say_all(lines + [("keeper ", keeper[:SHORT]) for keeper in members["keepers"]])
         self.moderation.show_all(members)
         self._show_doubts(members)
 

@@ -29,6 +29,11 @@ _REASONS = {
 }
 
 
+def _warn_of(lines: list[tuple[str, str]]) -> None:
+    for head, text in lines:
+        warn(head + text)
+
+
 def run(arguments: argparse.Namespace) -> int:
     """Print the local address, and serve it until Ctrl-C; return 1 if nobody lets us in."""
     invitation = _read_invitation(arguments)
@@ -40,7 +45,7 @@ def run(arguments: argparse.Namespace) -> int:
         own_id = initialize(host, options_of(arguments))["endpoint_id"]
         # A port that is taken must not cost the invitation its only use.
         host.call("stream.close", stream=host.call("stream.forward", **params)["stream"])
-        group = ChatGroup(lambda head, text: warn(head + text), lambda _: None)
+        group = ChatGroup(_warn_of, lambda _: None)
         entry = {"invitation": encode_invitation(invitation), "same_device": arguments.same_device}
         group.open(host, own_id, {**entry, "bootstrap": arguments.peer})
         if not group.wait_until_in():
