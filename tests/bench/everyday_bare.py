@@ -6,7 +6,7 @@ import json
 import subprocess
 from base64 import b64decode, b64encode
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import count
 from types import SimpleNamespace
@@ -37,14 +37,19 @@ class Bare:
         self.members: dict[str, dict[str, Any]] = {}  # by topic and device
         self.version = 0  # of the state that has changed last
         self.account = BareAccount(self)
+        self._feed: deque[Json] = deque()
+        self._resolve: Callable[[Json], list[str]] = lambda _: []
 
     def call(self, method: str, **params: object) -> Any:
+        self._write(method, **params)
+        return self.wait(WINDOW - 1 if self.is_pipelined else 0)
+
+    def _write(self, method: str, **params: object) -> None:
         assert self._process.stdin
         line = json.dumps({"jsonrpc": "2.0", "id": next(NUMBERS), "method": method, "params": params})
         self._process.stdin.write(line.encode() + b"\n")
         self._process.stdin.flush()
         self._open += 1
-        return self.wait(WINDOW - 1 if self.is_pipelined else 0)
 
     def wait(self, most_open: int) -> Any:
         result = None
@@ -58,7 +63,11 @@ class Bare:
         if "id" in message:
             self._open -= 1
             assert "error" not in message, message
-        elif (event := message["params"]).get("kind") == "message":
+        elif (event := message["params"])["type"] == "topic.message":
+            self._feed.append(event)
+        elif event["type"] == "provider.request":
+            self._write("provider.respond", request_id=event["request_id"], items=self._resolve(event))
+        elif event.get("kind") == "message":
             entry = SimpleNamespace(id=event["message_id"], data=from_b64(event["payload_b64"]))
             self.entries.setdefault(event["cursor"], deque(maxlen=10_000)).append(entry)
         elif event["type"] == "topic.member":
@@ -67,7 +76,9 @@ class Bare:
             self.version = event["version"]
         return message.get("result")
 
-    def join(self, which: str, *, key: str = "", **_: object) -> BareRoom:
+    def join(self, which: str, *, key: str = "", password: str = "", **_: object) -> BareRoom:
+        if password:
+            return self._enter(topic=which, password=password)
         own = {"topic": which, "key_hex": key, "history": {"forever": True}, "state": {}}
         how = {**own, "max_message_bytes": 256 << 10} if key else {"invitation": which}
         return self._enter(**how)
@@ -91,6 +102,24 @@ class Bare:
     def backup(self, path: str, **options: object) -> None:
         self.call("profile.backup", path=path, **options)
 
+    def subscribe(self, **wanted: object) -> Iterator[Json]:
+        def events() -> Iterator[Json]:
+            try:
+                while True:
+                    while not self._feed:
+                        self.read()
+                    yield self._feed.popleft()
+            finally:
+                self.call("events.unsubscribe", subscription=number)
+
+        number = self.call("events.subscribe", **wanted)["subscription"]
+        return events()
+
+    def provide(self, name: str, resolve: Callable[[Json], list[str]]) -> Any:
+        self._resolve = resolve
+        self.call("provider.register", name=name, kinds=["resolve"])
+        return SimpleNamespace(stop=partial(self.call, "provider.unregister", name=name))
+
     def close(self) -> None:
         self._process.communicate()
 
@@ -99,7 +128,7 @@ class BareAccount:
     def __init__(self, node: Bare) -> None:
         self._node = node
         self.get, self.leave = partial(node.call, "account.get"), partial(node.call, "account.leave")
-        self.link, self.lock = partial(node.call, "account.link"), partial(node.call, "account.lock")
+        self.lock = partial(node.call, "account.lock")
 
     def create(self) -> str:
         recovery: str = self._node.call("account.create")["recovery"]
@@ -108,6 +137,18 @@ class BareAccount:
 
     def unlock(self, recovery: str) -> None:
         self._node.call("account.unlock", recovery=recovery)
+
+    def link(self) -> Any:
+        return self._node.call("account.link")["link"]
+
+    def remove(self, device: str) -> None:
+        self._node.call("account.remove", endpoint_id=device)
+
+    def fetch(self, device: str) -> Any:
+        return SimpleNamespace(**self._node.call("account.fetch", endpoint_id=device))
+
+    def preview_finish_move(self, device: str) -> None:
+        self._node.call("account.finish_move", endpoint_id=device, dry_run=True)
 
 
 class BareState:
@@ -151,6 +192,9 @@ class BareRoom:
         self.count = partial(call, "topic.count")
         self.invitations = partial(call, "group.invitations")
         self.people = partial(call, "group.members")
+        self.export_key = partial(call, "group.export")
+        self.diagnose = partial(call, "topic.diagnose")
+        self.link = partial(self.invite, role="device")
         self.admitted = partial(call, "group.wait")
         self.unread = partial(call, "topic.count", unread="", folded=True)
         self.synced = partial(call, "topic.sync", timeout_ms=0)
@@ -170,6 +214,9 @@ class BareRoom:
 
     def invite(self, **terms: object) -> Any:
         return self._call("topic.invite", **terms)["invitation"]
+
+    def approve(self, device: str) -> None:
+        self._call("group.approve", endpoint_id=device)
 
     def set_role(self, person: str, role: str) -> None:
         self._call("group.set_role", endpoint_id=person, role=role)

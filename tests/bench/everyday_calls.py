@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from everyday_drivers import TURNS, Host, Process, Terminal
+from everyday_drivers import Host, Process, Terminal
 from everyday_friend import Friend
 from everyday_list import CASES
 from host import LOCAL
@@ -30,9 +30,11 @@ CONFIG = {**LOCAL, "enable_dht": False, "relay": {"mode": "disabled"}, "limits":
 
 
 @contextmanager
-def running(line: list[str], packages: Path) -> Iterator[Process]:
+def running(line: list[str], packages: Path, stderr: int | None = None) -> Iterator[Process]:
     env = {**os.environ, "PYTHONPATH": f"{ROOT / 'sidecar'}:{packages / 'python'}"}
-    with subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env) as process:
+    with subprocess.Popen(
+        line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, text=True, env=env
+    ) as process:
         try:
             yield process
         finally:
@@ -45,15 +47,19 @@ def running(line: list[str], packages: Path) -> Iterator[Process]:
 def started(kind: str, friend: Friend, folder: Path, program: list[str], packages: Path) -> Iterator[Host]:
     """Start a host that shares a group with ``friend``."""
 
-    def chat(*arguments: str) -> Process:
-        profile = Path(tempfile.mkdtemp(dir=folder))
-        (profile / "config.json").write_text(json.dumps(CONFIG))
-        return stack.enter_context(running([*program, "chat", *arguments, f"--data-dir={profile}"], packages))
+    def command(*arguments: str) -> Process:
+        """Start a terminal command, on a new profile unless it names one."""
+        if "--data-dir" not in arguments:
+            profile = Path(tempfile.mkdtemp(dir=folder))
+            (profile / "config.json").write_text(json.dumps(CONFIG))
+            arguments += ("--data-dir", str(profile))
+        stderr = None if arguments[0] == "chat" else subprocess.PIPE  # Their reports would break the table.
+        return stack.enter_context(running([*program, *arguments], packages, stderr))
 
     group = friend.group_for(kind)
     with ExitStack() as stack:
         if kind == "terminal":
-            host: Host = Terminal(chat, friend, group)
+            host: Host = Terminal(command, friend, group, folder / kind)
         else:
             ids = {"invitation": group.invite(), "id": friend.id, "person": group.person, "stranger": NOBODY}
             given = {"folder": str(folder / kind), "config": CONFIG, "command": program, "friend": ids}
@@ -71,7 +77,7 @@ def measure(hosts: dict[str, Host], name: str, size: int, repeats: int) -> dict[
     with ThreadPoolExecutor(len(hosts)) as threads:
         is_offered = {kind: threads.submit(host.prepare, name, size) for kind, host in hosts.items()}
     offered = {kind: host for kind, host in hosts.items() if is_offered[kind].result()}
-    turns = [{kind: host.cpu_ms(repeats) for kind, host in offered.items()} for _ in range(TURNS)]
+    turns = [{kind: host.cpu_ms(repeats) for kind, host in offered.items()} for _ in range(CASES[name].turns)]
     return {kind: min(turn[kind] for turn in turns) for kind in offered}
 
 

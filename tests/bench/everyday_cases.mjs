@@ -4,7 +4,7 @@
  * Returns a function that carries out an order, and says whether this host offers the case.
  * @param {any} node @param {any} given @param {(name: string) => Promise<any>} load imports a module of the client
  */
-export async function enter(node, { friend, folder }, load) {
+export async function enter(node, { friend, folder, command }, load) {
   const TEXT = "The roses by our old gate need more water";
   const range = (/** @type {number} */ length) => Array.from({ length }, (_, at) => at);
   const records = (/** @type {number} */ size) => range(size).map((id) => ({ id, title: "Água for the roses", done: false, tags: ["a", "b"] }));
@@ -26,8 +26,8 @@ export async function enter(node, { friend, folder }, load) {
     return bytes;
   }
 
-  async function newRoom() {
-    rooms.push(await node.join(hex().slice(0, 8), { key: hex(), history: "forever", state: true }));
+  async function newRoom(more = {}) {
+    rooms.push(await node.join(hex().slice(0, 8), { key: hex(), history: "forever", state: true, ...more }));
     return rooms.at(-1);
   }
 
@@ -84,6 +84,25 @@ export async function enter(node, { friend, folder }, load) {
     for (let at = 0; at < groups; at++) await newGroup();
     endings.push(() => node.account.leave({ discard: true }));
     return await node.account.create();
+  }
+
+  /** Returns a group with so many own messages, which the guests leave at the end. @param {number} messages */
+  async function visited(messages) {
+    const room = await newGroup();
+    await Promise.all(range(messages).map(() => room.send(TEXT)));
+    endings.push(() => ask("quit", room.id));
+    return room;
+  }
+
+  /** A page has no `provide`, and makes its calls itself. @param {(question: any) => string[]} resolve */
+  async function provide(resolve) {
+    if (node.provide) return await node.provide("directory", { resolve });
+    const questions = await node.subscribe({ types: ["provider.request"] });
+    await node.call("provider.register", { name: "directory", kinds: ["resolve"] });
+    void (async () => {
+      for await (const question of questions) await node.call("provider.respond", { request_id: question.request_id, items: resolve(question) });
+    })();
+    return { stop: () => node.call("provider.unregister", { name: "directory" }).then(() => questions.return()) };
   }
 
   async function filled(/** @type {number} */ size) {
@@ -257,6 +276,47 @@ export async function enter(node, { friend, folder }, load) {
       for (const [room] of crowds.values()) await room.leave({ discard: true });
       await besideRooms(size);
       return () => node.setOffline(true).then(() => node.setOffline(false));
+    },
+    async send_checked(size) {
+      const validate = (/** @type {any[]} */ value) => (value.every(({ title }) => typeof title === "string") ? { value } : { issues: [{ message: "no title" }] });
+      const room = await newRoom({ schema: { messages: { "~standard": { version: 1, vendor: "bench", validate } } } });
+      return room.send.bind(room, records(size));
+    },
+    feed: async (size) => hearing(size, await node.subscribe({ types: ["topic.message"], topic_ids: [group.id] }), (event) => JSON.parse(atob(event.payload_b64))),
+    password: (size) => besideRooms(size).then(() => async () => (await node.join(`room ${numbers++}`, { password: hex().slice(32) })).leave({ discard: true })),
+    async provider(size) {
+      await besideRooms(size);
+      const ticket = await ask("ticket");
+      const provider = await provide(({ endpoint_id }) => (endpoint_id === friend.id ? [ticket] : []));
+      endings.push(() => provider.stop());
+      return () => node.call("discovery.resolve", { endpoint_id: friend.id, sources: ["provider"] });
+    },
+    backup_command: async () => null, // These two compare the terminal's commands.
+    transfer: async () => null,
+    async restore(size) {
+      if ("document" in globalThis) return null;
+      const [{ Kukuri }, [, backup]] = [await load("client.mjs"), await ask("archive", size)];
+      return () => Kukuri.restore(backup, { dataDir: `${folder}.${numbers++}`, command });
+    },
+    export_key: (size) => crowd(size).then(([room]) => () => room.exportKey()),
+    diagnose: (size) => crowd(size).then(([room]) => () => room.diagnose()),
+    async approve(size) {
+      const room = await visited(0);
+      const applicants = await ask("apply", room.id, await room.invite({ approval: true }), size);
+      return () => room.approve(applicants.at(-1)).then(() => ask("await_approval", room.id, applicants.pop()));
+    },
+    keeper: (size) => visited(size).then((room) => async () => ask("catch_up", room.id, await room.invite({ role: "keeper" }))),
+    link_room: (size) => visited(size).then((room) => async () => ask("catch_up", room.id, await room.link())),
+    async move(size) {
+      await account(size);
+      const device = await ask("start_device");
+      endings.push(() => node.account.remove(device).then(() => ask("close_device", device)));
+      return async () => {
+        await ask("link_device", device, await node.account.link(), rooms.map(({ id }) => id));
+        const { incomplete, note } = await node.account.fetch(device);
+        if (incomplete.length > 0) throw new Error(note);
+        await node.account.previewFinishMove(device);
+      };
     },
   };
 

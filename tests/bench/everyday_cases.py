@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
-from everyday_bare import NUMBERS, WINDOW, Bare, Json
+from everyday_bare import NUMBERS, WINDOW, Bare, Json, from_b64
 from kukuri_client import Kukuri, aio
 
 Operation = Callable[[], Any]
@@ -44,8 +44,9 @@ async def take(loop: Any) -> Any:
 class Cases:
     """Each case prepares its size, and returns what is timed, or None if this host does not offer it."""
 
-    def __init__(self, node: Any, friend: Json, folder: str) -> None:
-        self._node, self._friend, self._folder = node, friend, folder
+    def __init__(self, node: Any, given: Json) -> None:
+        self._node, self._friend, self._folder = node, given["friend"], given["folder"]
+        self._command, self._config = given["command"], given["config"]
         self._is_bare = isinstance(node, Bare)
         self._endings: list[Operation] = []
         self._crowds: dict[int, tuple[Any, str]] = {}  # They take long to gather, so they stay.
@@ -58,9 +59,9 @@ class Cases:
         self._group = await done(self._node.join(self._friend["invitation"]))
         await done(self._group.admitted())
 
-    async def _room(self) -> Any:
+    async def _room(self, **more: object) -> Any:
         name, key = f"room {next(NUMBERS)}", os.urandom(32).hex()
-        self._rooms.append(await done(self._node.join(name, key=key, history="forever", state=True)))
+        self._rooms.append(await done(self._node.join(name, key=key, history="forever", state=True, **more)))
         return self._rooms[-1]
 
     async def _new_group(self) -> Any:
@@ -97,6 +98,21 @@ class Cases:
             await self._new_group()
         self._endings.append(partial(self._node.account.leave, discard=True))
         return str(await done(self._node.account.create()))
+
+    async def _visited(self, messages: int) -> Any:
+        """Return a group with so many own messages, which the guests leave at the end."""
+        room = await self._new_group()
+        await self._together([partial(room.send, TEXT)] * messages)
+        self._endings.append(partial(self._ask, "quit", room.id))
+        return room
+
+    def _new_path(self) -> str:
+        return f"{self._folder}.{next(NUMBERS)}"
+
+    def _start(self, profile: str) -> Bare:
+        bare = Bare(self._command)
+        bare.call("initialize", api_version=1, data_dir=profile, config=self._config)
+        return bare
 
     async def _filled(self, size: int) -> Any:
         state = (await self._room()).state
@@ -417,3 +433,106 @@ class Cases:
             await done(self._crowds.popitem()[1][0].leave(discard=True))
         await self._beside_rooms(size)
         return in_turn(partial(self._node.set_offline, True), partial(self._node.set_offline, False))
+
+    async def send_checked(self, size: int) -> Operation:
+        schema = {"messages": lambda data: all(isinstance(one["title"], str) for one in data)}
+        return partial((await self._room(schema=schema)).send, records(size))
+
+    async def feed(self, size: int) -> Operation:
+        events = await done(self._node.subscribe(types=["topic.message"], topic_ids=[self._group.id]))
+        return self._hearing(size, events, lambda event: from_b64(event["payload_b64"]))
+
+    async def password(self, size: int) -> Operation:
+        async def operation() -> None:
+            room = await done(self._node.join(f"room {next(NUMBERS)}", password=os.urandom(16).hex()))
+            await done(room.leave(discard=True))
+
+        await self._beside_rooms(size)
+        return operation
+
+    async def provider(self, size: int) -> Operation:
+        await self._beside_rooms(size)
+        friend, ticket = self._friend["id"], await self._ask("ticket")
+        provider = self._node.provide(
+            "directory", resolve=lambda asked: [ticket] if asked["endpoint_id"] == friend else []
+        )
+        self._endings.append((await done(provider)).stop)
+        return partial(self._node.call, "discovery.resolve", endpoint_id=friend, sources=["provider"])
+
+    async def backup_command(self, size: int) -> Operation | None:
+        def operation() -> None:
+            bare = self._start(profile)
+            bare.backup(self._new_path(), unencrypted=True)
+            bare.close()
+
+        profile, _ = await self._ask("archive", size)
+        return operation if self._is_bare else None
+
+    async def restore(self, size: int) -> Operation:
+        def bare_restore() -> None:
+            bare = Bare(self._command)
+            bare.call("profile.restore", path=backup, data_dir=self._new_path())
+            bare.close()
+
+        _, backup = await self._ask("archive", size)
+        if self._is_bare:
+            return bare_restore
+        return lambda: self._node.restore(backup, data_dir=self._new_path(), command=self._command)
+
+    async def transfer(self, size: int) -> Operation | None:
+        def operation() -> None:
+            sender, receiver = self._start(self._new_path()), self._start(self._new_path())
+            receiver.call(
+                "blob.get", ticket=sender.call("blob.add", path=source)["ticket"], path=self._new_path()
+            )
+            receiver.close()
+            sender.close()
+
+        source = await self._ask("random_file", size)
+        return operation if self._is_bare else None
+
+    async def export_key(self, size: int) -> Operation:
+        operation: Operation = (await self._crowd(size))[0].export_key
+        return operation
+
+    async def diagnose(self, size: int) -> Operation:
+        operation: Operation = (await self._crowd(size))[0].diagnose
+        return operation
+
+    async def approve(self, size: int) -> Operation:
+        async def operation() -> None:
+            await done(room.approve(applicant := applicants.pop()))
+            await self._ask("await_approval", room.id, applicant)
+
+        room = await self._visited(0)
+        applicants = await self._ask("apply", room.id, await done(room.invite(approval=True)), size)
+        return operation
+
+    def _catching_up(self, room: Any, invite: Operation) -> Operation:
+        async def operation() -> None:
+            await self._ask("catch_up", room.id, await done(invite()))
+
+        return operation
+
+    async def keeper(self, size: int) -> Operation:
+        room = await self._visited(size)
+        return self._catching_up(room, partial(room.invite, role="keeper"))
+
+    async def link_room(self, size: int) -> Operation:
+        room = await self._visited(size)
+        return self._catching_up(room, room.link)
+
+    async def move(self, size: int) -> Operation:
+        """It can run only once. The new device shares a file in each group, which the host fetches."""
+
+        async def operation() -> None:
+            await self._ask(
+                "link_device", device, await done(account.link()), [room.id for room in self._rooms]
+            )
+            assert not (result := await done(account.fetch(device))).incomplete, result
+            await done(account.preview_finish_move(device))
+
+        await self._account(size)
+        account, device = self._node.account, await self._ask("start_device")
+        self._endings += [partial(self._ask, "close_device", device), partial(account.remove, device)]
+        return operation

@@ -27,7 +27,7 @@ def at_once(steps: Coroutine[Any, Any, Any]) -> Any:
 
 
 async def serve(node: Any, given: Json, read_line: Callable[[], Any]) -> None:
-    cases, operation = Cases(node, given["friend"], given["folder"]), None
+    cases, operation = Cases(node, given), None
     await cases.enter()
     print(flush=True)
     while line := await done(read_line()):
@@ -58,7 +58,9 @@ def main(kind: str, given: Json) -> None:
     else:
         bare = Bare(options.pop("command"))
         bare.call("initialize", api_version=1, **options)
-        bare.call("events.subscribe", types=["topic.entry", "state.changed", "topic.member"])
+        bare.call(
+            "events.subscribe", types=["topic.entry", "state.changed", "topic.member", "provider.request"]
+        )
         at_once(serve(bare, given, sys.stdin.readline))
         bare.close()
 
