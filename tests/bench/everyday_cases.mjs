@@ -308,11 +308,11 @@ export async function enter(node, { friend, folder, command }, load) {
     keeper: (size) => visited(size).then((room) => async () => ask("catch_up", room.id, await room.invite({ role: "keeper" }))),
     link_room: (size) => visited(size).then((room) => async () => ask("catch_up", room.id, await room.link())),
     async move(size) {
-      await account(size);
+      await account(1);
       const device = await ask("start_device");
       endings.push(() => node.account.remove(device).then(() => ask("close_device", device)));
       return async () => {
-        await ask("link_device", device, await node.account.link(), rooms.map(({ id }) => id));
+        await ask("link_device", device, await node.account.link(), rooms[0].id, size);
         const { incomplete, note } = await node.account.fetch(device);
         if (incomplete.length > 0) throw new Error(note);
         await node.account.previewFinishMove(device);

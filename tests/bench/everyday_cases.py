@@ -523,16 +523,14 @@ class Cases:
         return self._catching_up(room, room.link)
 
     async def move(self, size: int) -> Operation:
-        """It can run only once. The new device shares a file in each group, which the host fetches."""
+        """It can run only once. The new device shares files in a group, which the host fetches."""
 
         async def operation() -> None:
-            await self._ask(
-                "link_device", device, await done(account.link()), [room.id for room in self._rooms]
-            )
+            await self._ask("link_device", device, await done(account.link()), self._rooms[0].id, size)
             assert not (result := await done(account.fetch(device))).incomplete, result
             await done(account.preview_finish_move(device))
 
-        await self._account(size)
+        await self._account(1)
         account, device = self._node.account, await self._ask("start_device")
         self._endings += [partial(self._ask, "close_device", device), partial(account.remove, device)]
         return operation

@@ -173,19 +173,14 @@ class Friend:
         self._devices[device.id] = device
         return device.id
 
-    def link_device(self, device_id: str, link: str, groups: list[str]) -> None:
-        """Have the device join an account, enter its groups, and share a file in each of these."""
-
-        def is_in() -> bool:
-            entered = {room.id for room in device.account.get().rooms if room.status == "in"}
-            return entered > set(groups)  # The friend's group follows too.
-
+    def link_device(self, device_id: str, link: str, group: str, files: int) -> None:
+        """Have the device join an account, enter this group and the friend's, and share files in this one."""
         device = self._devices[device_id]
         device.account.join(link)
-        until(is_in)
-        for room in device.remembered():
-            if room.id in groups:
-                room.share(os.urandom(PIECE_BYTES))
+        until(lambda: sum(room.status == "in" for room in device.account.get().rooms) >= 2)
+        room = next(room for room in device.remembered() if room.id == group)
+        for _ in range(files):
+            room.share(os.urandom(PIECE_BYTES))
 
     def close_device(self, device_id: str) -> None:
         self._devices.pop(device_id).close()

@@ -32,7 +32,7 @@ CASES = {
     "react": Case("`react` and undo among {} messages", 20, (5, 5), 1),
     "retract": Case("`send` and `retract` among {} messages", 20, (5, 5), 1),
     "hear": Case("Hearing {} messages", 20, (2, 1), 10),
-    "feed": Case("{} messages through `subscribe`", 20, (2, 1), 10),
+    "feed": Case("{} messages through `subscribe`", 20, (2, 1), 10, turns=2),
     "notifications": Case("{} notifications", 10, (2, 1), 10),
     "past": Case("A loop over {} stored messages", 30, (5, 1), 10),
     "history": Case("`history` of {} messages", 6, (30, 15), 10),
@@ -89,7 +89,5 @@ CASES = {
     "approve": Case("`approve` and the entry, beside {} other requests", 1, (1, 1), 10, turns=2),
     "keeper": Case("An invited keeper takes {} messages", 20, (1, 1), 10, turns=1),
     "link_room": Case("A device that `link` has added takes {} messages", 20, (1, 1), 10, turns=1),
-    "move": Case(
-        "Linking a device, `account.fetch` and `previewFinishMove`, {} groups", 1, (1, 1), 10, turns=1
-    ),
+    "move": Case("A device links; `account.fetch` of {} files; `previewFinishMove`", 1, (1, 1), 10, turns=1),
 }
