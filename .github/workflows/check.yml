@@ -78,7 +78,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        turn: [core, peers, slow-1, long-2, apps, long-3, slow-2, long-1]
+        turn: [core, peers, slow-1, tauri, pages, long-2, long-3, slow-2, long-1]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
