@@ -34,7 +34,7 @@ async function link(old, oldName, profile, name, secret) {
   await confirm(page, /^Join$/, "Add this device");
   await page.locator("li", { hasText: new RegExp(`^${oldName} active`) }).waitFor();
   await page.locator("li", { hasText: /^This device active/ }).waitFor();
-  await type(page, "Your secret, to add, move or remove", secret);
+  await type(page, "Account secret", secret);
   return page;
 }
 

@@ -63,7 +63,12 @@ await withApp({ name: "drafts", viewport: NARROW, mode: "development" }, async (
       await ben.check("lost");
       await ben.field("Message").fill("Ben's kale");
       await ben.field("Message").press("Enter");
-      await warning.nth(1).waitFor();
+      assert.equal(await warning.nth(1).textContent(), "The app is not connected. Try again once it is.");
+      await ben.open("People");
+      assert.match(await ben.row("Ada").textContent(), /owner, status unknown/);
+      await ben.open("Messages");
+      await ben.page.getByRole("log").getByText("once the connection is back").waitFor();
+      await ben.check("lost-messages");
     });
     await status.getByText("Ada is online").waitFor();
     assert.deepEqual([await warning.count(), await draftOf(ben)], [0, "Ben's kale"]);

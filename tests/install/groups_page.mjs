@@ -48,8 +48,11 @@ async function invitations({ ada, nodeOf }) {
   await ada.row(/For a keeper.*by Ben/).waitFor();
   await ada.press("Invite");
   const text = await ada.field("Invitation").inputValue();
+  const mark = `#${(await garden.invitations()).find(({ madeAt, state }) => madeAt && state === "open").id.slice(0, 8)}`;
+  assert.match(await ada.field("Your invitation").textContent(), new RegExp(mark));
+  await checkBothSchemes(ada, "made");
   await ada.press("Close");
-  const own = ada.row(/For a member, 1 use left.*by Ada, made .*\d/);
+  const own = ada.row(new RegExp(`For a member, 1 use left.*${mark} by Ada, made .*\\d`));
   await own.waitFor();
   await ada.press("Get a public link");
   await ada.row(/Public link.*by Ada, made .*\d/).waitFor();

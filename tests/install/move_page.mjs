@@ -30,7 +30,7 @@ await withApp({ name: "move", viewport: NARROW }, async ({ open, nodeOf }) => {
 
   // A group that the laptop has left is named in the user's words, and can be entered again or forgotten.
   await laptop.go("Devices");
-  await laptop.type("Your secret, to add, move or remove", secret);
+  await laptop.type("Account secret", secret);
   await laptop.press("Move from it");
   await laptop.answer("Fetch everything");
   await laptop.sees(/(Choir, Shed|Shed, Choir): This device has left the group/);

@@ -73,11 +73,11 @@ await withApp({ name: "place", viewport: NARROW, plugins: [tutorial] }, async ({
     await ada.choose("Hello");
     await ada.press("Edit");
     await edit.dispatchEvent("keydown", { key: "Escape", isComposing: true });
-    await ada.press("Delete");
+    await ada.press("Leave");
     await dialog.waitFor();
     await escape();
     await isGone(dialog);
-    await getsFocus(ada.button("Delete"));
+    await getsFocus(ada.button("Leave"));
     await ada.press(/^Menu/);
     await escape();
     await edit.waitFor();
@@ -90,10 +90,21 @@ await withApp({ name: "place", viewport: NARROW, plugins: [tutorial] }, async ({
     await isGone(invitation);
   });
 
+  await part("an edit offers only Save and Cancel", async () => {
+    await ada.choose("Hello");
+    await ada.press("Edit");
+    await getsFocus(ada.field("New text"));
+    assert.deepEqual(await log.getByRole("button").allTextContents(), ["Save", "Cancel"]);
+    await ada.check("edit");
+    await ada.press("Cancel");
+    await says("Hello").waitFor();
+    await getsFocus(ada.message("Hello"));
+  });
+
   await part("a link ends where its address does", async () => {
     const address = "https://example.org/a";
-    const around = ["See _.", "(_)", "{_}", "[_],[b]", "«_»", "_…", "見て_。次", "（_）", "「_」です"];
-    const whole = ["https://example.org/?a[]", "https://example.org/web/https://example.com/"];
+    const around = ["See _.", "_: yes", "_:", "(_)", "{_}", "[_],[b]", "«_»", "_…", "見て_。次", "（_）", "「_」です"];
+    const whole = ["https://example.org/?a[]", "https://example.org:8080/wiki/Help:Links", "https://example.org/web/https://example.com/"];
     await ben.send({ text: [...around.map((one) => one.replace("_", address)), ...whole].join("\n") });
     await ada.sees("見て");
     const found = await log.getByRole("link").evaluateAll((all) => all.map((one) => one.getAttribute("href")));
@@ -189,5 +200,25 @@ await withApp({ name: "place", viewport: NARROW, plugins: [tutorial] }, async ({
     await adaNode.setOffline(false);
     await isGone(unheard);
     assert.equal((await benNode.call("group.members", { topic_id: ben.id })).people.length, 2);
+  });
+
+  await part("the labels under Devices fit their fields", async () => {
+    function isCutOff(input) {
+      input.value = input.placeholder; // A placeholder does not count as overflow.
+      const isWider = input.scrollWidth > input.clientWidth;
+      input.value = "";
+      return isWider;
+    }
+    async function checkLabels(button) {
+      await ada.button(button).waitFor();
+      for (const field of await page.getByRole("textbox").all()) assert.ok(!(await field.evaluate(isCutOff)), await field.getAttribute("placeholder"));
+      await ada.check(`devices-${button}`);
+    }
+    await ada.go("Devices");
+    await checkLabels("Join");
+    await adaNode.account.create();
+    await checkLabels("Add a device");
+    await adaNode.account.lock();
+    await checkLabels("Unlock");
   });
 });

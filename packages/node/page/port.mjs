@@ -29,7 +29,7 @@ export function portLink(port, { helloSeconds = 0, ifSilent = CLOSED, ifClosed =
   const name = `page ${crypto.getRandomValues(new Uint32Array(2)).join("-")}`;
   /** @type {Map<string, (answer: { value?: unknown, error?: unknown }) => void>} */
   const pending = new Map();
-  const closed = { kind: "closed", message: ifClosed };
+  const closed = { kind: "closed", message: ifClosed, details: { disconnected: true } };
   let last = 0;
   /** @type {Link} */
   const link = {

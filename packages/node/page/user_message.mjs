@@ -73,6 +73,7 @@ const BY_PATH = {
 export function userMessage(error) {
   const { name, message, kind, details, issues } = Object(error);
   if (issues) return "This cannot be saved in its present form.";
+  if (kind === "closed" && details?.disconnected) return "The app is not connected. Try again once it is.";
   if (kind === "not_permitted" && (details?.locked || details?.needs === "recovery")) return "This needs the secret of your account.";
   if (kind === "not_permitted" && details?.needs === "person_key") return "Do this on the device on which you created or joined the group.";
   if (kind === "not_permitted" && BY_RULING[details?.ruling]) return BY_RULING[details.ruling];

@@ -9,13 +9,13 @@ import { useTellNotes } from "../shared/tell";
 import { OpenInvitations } from "./OpenInvitations";
 import { Requests } from "./Requests";
 
-export function AdminTab({ room }: TabProps) {
+export function AdminTab({ node, room }: TabProps) {
   return (
     <>
       <Requests room={room} />
       <OpenInvitations room={room} />
       <Announcements room={room} />
-      <People room={room} />
+      <People node={node} room={room} />
       <Hidden room={room} />
     </>
   );

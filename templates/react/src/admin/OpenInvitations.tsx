@@ -5,7 +5,7 @@ import { useState } from "react";
 import type { Group } from "../model";
 import { Names } from "../people/InDoubt";
 import { Copy } from "../shared/Copy";
-import { useLabel } from "../shared/names";
+import { shortId, useLabel } from "../shared/names";
 import { wordsOf } from "../shared/notes";
 import { Points } from "../shared/Points";
 import { Section } from "../shared/Section";
@@ -102,11 +102,11 @@ function kindOf({ approval, role, uses, usedBy }: RoomInvitation) {
 
 /** Only the device that has made an invitation knows when that was. */
 function Origin({ room, invitation }: Props) {
-  const { person, approval, madeAt, seenAt, expiresAt } = invitation;
+  const { id, person, approval, madeAt, seenAt, expiresAt } = invitation;
   const inviter = useLabel(room, person);
   return (
     <span className="hint">
-      by {inviter}
+      #{shortId(id)} by {inviter}
       {seenAt && `, ${madeAt ? "made" : "first seen"} ${timeOf(seenAt)}`}
       {!approval && `, until ${timeOf(expiresAt)}`}
     </span>

@@ -36,10 +36,10 @@ export function Reactions({ room, message: { id, reactions }, tabIndex }: Props)
   );
 }
 
-type ActionsProps = Props & { isMine: boolean; isEditing: boolean; onEdit: () => void };
+type ActionsProps = Props & { isMine: boolean; onEdit: () => void };
 
 /** A message's buttons, which show while it has the pointer or the focus. */
-export function Actions({ room, message, tabIndex, isMine, isEditing, onEdit }: ActionsProps) {
+export function Actions({ room, message, tabIndex, isMine, onEdit }: ActionsProps) {
   const { id, person, reactions } = message;
   const info = useRoom(room).data ?? room;
   const isAuthorGone = !usePeople(room).data.some((one) => one.person === person);
@@ -63,9 +63,9 @@ export function Actions({ room, message, tabIndex, isMine, isEditing, onEdit }: 
             </Button>
           );
         })}
-      {(isEditing || (isMine && isActive && !info.ruling)) && (
+      {isMine && isActive && !info.ruling && (
         <Button {...chip} action={onEdit}>
-          {isEditing ? "Cancel" : "Edit"}
+          Edit
         </Button>
       )}
       {((isMine && isActive) || mayModerate) && (

@@ -3,7 +3,7 @@ import { useInvitations, usePeople, useRoom } from "kukuri-sidecar/react";
 import { type Group, isAdmin } from "../model";
 import { Names } from "../people/InDoubt";
 import { Copy } from "../shared/Copy";
-import { labelOf } from "../shared/names";
+import { labelOf, shortId } from "../shared/names";
 
 type Props = { room: Group; id: string | null; text: string; onClose: () => void };
 
@@ -24,7 +24,7 @@ export function Invitation({ room, id, text, onClose }: Props) {
   return (
     <aside className="banner" aria-label="Your invitation">
       <p className="grow" role="status">
-        {words[state]}
+        {words[state]} {id && <span className="hint">#{shortId(id)}</span>}
       </p>
       <button className="small" onClick={onClose}>
         Close

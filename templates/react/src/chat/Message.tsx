@@ -1,5 +1,5 @@
 import type { FoldedMessage } from "kukuri-sidecar/page";
-import { Form, useName, useRoom } from "kukuri-sidecar/react";
+import { Button, Form, useName, useRoom } from "kukuri-sidecar/react";
 import { memo, useRef, useState } from "react";
 
 import type { Group, Post } from "../model";
@@ -82,6 +82,11 @@ export const Message = memo(function Message({ room, message, lastTime, lastPers
                 onSave={save}
               />
             )}
+            {isEditing && (
+              <Button className="chip" action={stopEditing}>
+                Cancel
+              </Button>
+            )}
             {!isEditing && text && (
               <p className="bubble" dir="auto">
                 <Text text={text} tabIndex={tabIndex} />
@@ -93,14 +98,15 @@ export const Message = memo(function Message({ room, message, lastTime, lastPers
             {marks.length > 0 && <p className="marks hint">{marks.join(" · ")}</p>}
             <Reactions room={room} message={message} tabIndex={tabIndex} />
           </div>
-          <Actions
-            room={room}
-            message={message}
-            tabIndex={tabIndex}
-            isMine={isMine}
-            isEditing={isEditing}
-            onEdit={() => setEditing(!isEditing)}
-          />
+          {!isEditing && (
+            <Actions
+              room={room}
+              message={message}
+              tabIndex={tabIndex}
+              isMine={isMine}
+              onEdit={() => setEditing(true)}
+            />
+          )}
         </div>
       </article>
     </>

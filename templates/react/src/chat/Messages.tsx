@@ -1,5 +1,11 @@
 import { userMessage } from "kukuri-sidecar/page";
-import { useMarkRead, useMessages, usePeople, useRoom } from "kukuri-sidecar/react";
+import {
+  useConnectionLost,
+  useMarkRead,
+  useMessages,
+  usePeople,
+  useRoom,
+} from "kukuri-sidecar/react";
 import {
   Fragment,
   type KeyboardEvent,
@@ -10,7 +16,7 @@ import {
   useLayoutEffect,
 } from "react";
 
-import { type Group, isAdmin } from "../model";
+import { type Connection, type Group, isAdmin } from "../model";
 import { keepFocus } from "../shared/focus";
 import { Message } from "./Message";
 
@@ -51,7 +57,9 @@ function Empty({ room }: { room: Group }) {
   );
 }
 
-export function Messages({ ref, room }: { ref: RefObject<HTMLDivElement | null>; room: Group }) {
+type Props = { ref: RefObject<HTMLDivElement | null>; node: Connection; room: Group };
+
+export function Messages({ ref, node, room }: Props) {
   const {
     status,
     data: messages,
@@ -61,6 +69,7 @@ export function Messages({ ref, room }: { ref: RefObject<HTMLDivElement | null>;
     firstUnread,
   } = useMessages(room, { folded: true, fromUnread: true });
   const rows = useMarkRead(room, messages);
+  const isLost = useConnectionLost(node).data;
   const hintId = useId();
   useEffect(() => keepFocus(ref.current!), [ref]);
   // This comes before the first paint, so the messages further down stay unread.
@@ -91,6 +100,9 @@ export function Messages({ ref, room }: { ref: RefObject<HTMLDivElement | null>;
           Choose a message with ↑ and ↓. Tab then reaches its buttons.
         </p>
         {status === "ready" && messages.length === 0 && !hasOlder && <Empty room={room} />}
+        {status !== "ready" && messages.length === 0 && isLost && (
+          <p className="empty hint">The messages will show once the connection is back.</p>
+        )}
         <div ref={rows} className="log-rows">
           {hasOlder && (
             <button className="older small" tabIndex={-1} onClick={showOlder}>

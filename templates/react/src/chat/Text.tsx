@@ -6,7 +6,8 @@ const linkify = new LinkifyIt();
 /** A message stays text, except that its http and https addresses open in the browser. */
 export function Text({ text, tabIndex }: { text: string; tabIndex: number }) {
   // An invisible character ends an address, as it could disguise the rest.
-  const visible = text.replace(/\p{Cf}/gu, (found) => " ".repeat(found.length));
+  // So does a colon at the end of a word, for which the library has no option.
+  const visible = text.replace(/\p{Cf}|:(?!\S)/gu, (found) => " ".repeat(found.length));
   const parts: ReactNode[] = [];
   let end = 0;
 

@@ -72,12 +72,10 @@ export function Account({ node, info, link, onLink, onUnlock }: Props) {
         </>
       )}
       {!unlocked && standing !== "removed" && (
-        <Form
-          className="form"
-          label="Your secret, to add, move or remove"
-          button="Unlock"
-          onSave={onUnlock}
-        />
+        <>
+          <p className="hint">You need your secret to add, move or remove a device.</p>
+          <Form className="form" label="Account secret" button="Unlock" onSave={onUnlock} />
+        </>
       )}
       {standing === "active" && <OtherGroups node={node} info={info} />}
       <Button ask={askLeave} answers={{ yes: "Leave the account" }} action={leaveAccount}>

@@ -56,18 +56,23 @@ export function Devices({ node, room, pasted, hidden }: Props) {
           {pasted ? (
             <p className="hint">What you have pasted adds this device to an account.</p>
           ) : (
-            <Form
-              autoFocus
-              className="form"
-              label="Name of this device"
-              button="Create an account"
-              onSave={create}
-            />
+            <>
+              <Form
+                autoFocus
+                className="form"
+                label="Name of this device"
+                button="Create an account"
+                onSave={create}
+              />
+              <p className="hint">
+                If you have an account, paste the text from your other device, or your secret.
+              </p>
+            </>
           )}
           <Form
             autoFocus={Boolean(pasted)}
             className="form"
-            label="Text from your other device, or your secret"
+            label="Text or secret"
             button="Join"
             initial={pasted}
             ask={ASK_JOIN}

@@ -1,14 +1,16 @@
-import { useMembers, usePeople, useRoom } from "kukuri-sidecar/react";
+import { useConnectionLost, useMembers, usePeople, useRoom } from "kukuri-sidecar/react";
 
-import type { Group } from "../model";
+import type { Connection, Group } from "../model";
 import { Section } from "../shared/Section";
 import { InDoubt } from "./InDoubt";
 import { Person } from "./Person";
 
-export function People({ room }: { room: Group }) {
+export function People({ node, room }: { node: Connection; room: Group }) {
   const { inDoubt, away } = useRoom(room).data ?? room;
   const people = usePeople(room).data;
   const online = useMembers(room).data.map(({ person }) => person);
+  const isLost = useConnectionLost(node).data;
+  const presenceOf = (person: string) => (online.includes(person) ? "online" : "offline");
   const present = people.filter(({ person }) => !away.some((one) => one.person === person));
 
   return (
@@ -21,7 +23,7 @@ export function People({ room }: { room: Group }) {
             person={person}
             role={role}
             readOnly={readOnly}
-            state={online.includes(person) ? "online" : "offline"}
+            state={isLost ? "status unknown" : presenceOf(person)}
           />
         ))}
         {away.map(({ person, role }) => (

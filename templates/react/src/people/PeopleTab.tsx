@@ -12,7 +12,7 @@ export function PeopleTab({ node, room }: TabProps) {
   const [inAll, setInAll] = useState(false);
   return (
     <>
-      <People room={room} />
+      <People node={node} room={room} />
       {mayTakePart(info) && (
         <Section title="What the others call you">
           <label>
