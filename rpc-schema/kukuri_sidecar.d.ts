@@ -98,7 +98,7 @@ export interface AccountFinishMoveParams {
 
 /** Result of `account.finish_move`. */
 export interface AccountFinishMoveResult {
-  /** The groups that the new device has whole, and this one leaves. */
+  /** The groups that the new device has whole, and this one leaves or would. */
   moved: Array<string>;
   /** The rooms of which the new device may lack something. They stay on this one. */
   incomplete: Array<string>;

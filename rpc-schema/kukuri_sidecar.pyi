@@ -110,7 +110,7 @@ class AccountFinishMoveParams(TypedDict, total=False):
 class AccountFinishMoveResult(TypedDict, total=False):
     """Result of `account.finish_move`."""
     moved: Required[list[str]]
-    """The groups that the new device has whole, and this one leaves."""
+    """The groups that the new device has whole, and this one leaves or would."""
     incomplete: Required[list[str]]
     """The rooms of which the new device may lack something. They stay on this one."""
     note: Required[str | None]

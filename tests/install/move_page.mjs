@@ -41,8 +41,14 @@ await withApp({ name: "move", viewport: NARROW }, async ({ open, nodeOf }) => {
   await laptop.check("left");
   await laptop.press("Enter again", laptop.row("Choir"));
   await laptop.press("Forget", laptop.row("Shed"));
+  await laptop.answer("Forget");
   await laptop.page.getByText("Other groups").waitFor({ state: "detached" });
   assert.deepEqual(await names(fresh), ["Choir", "Garden"]);
+  await laptop.press("Move from it");
+  await laptop.answer("Fetch everything");
+  await laptop.sees("Shed: This device has left the group");
+  await laptop.button("Enter again", laptop.row("Shed")).waitFor();
+  await laptop.press("Dismiss");
 
   // The question names the group that has not moved.
   await desktop.go("Devices");
@@ -63,6 +69,7 @@ await withApp({ name: "move", viewport: NARROW }, async ({ open, nodeOf }) => {
   await desktop.press("Finish the move to Laptop");
   await desktop.answer("Finish the move");
   await desktop.sees("The groups that are still listed here have not moved");
+  assert.deepEqual(await desktop.page.getByText("will need your secret").allInnerTexts(), ["On the new device, changing roles or adding devices will need your secret."]);
   await desktop.check("finished");
   await desktop.press(/^Menu/);
   assert.deepEqual(await desktop.page.locator(".menu-link .grow").allInnerTexts(), ["Shed"]);
@@ -81,6 +88,9 @@ await withApp({ name: "move", viewport: NARROW }, async ({ open, nodeOf }) => {
   await laptop.press("Make admin");
   await laptop.type("Your secret", "mistyped");
   await laptop.sees("This is not your secret");
+  await laptop.field("Your secret").clear();
+  await laptop.type("Your secret", secret.slice(0, -1) + (secret.endsWith("2") ? "3" : "2"));
+  await laptop.sees("check block 14 of the 14");
   await laptop.check("unlock");
   await laptop.field("Your secret").clear();
   await laptop.type("Your secret", secret);

@@ -1,10 +1,10 @@
 """Ada finishes a move. The old computer erases a group only while the new one holds all of it."""
 
-from asyncio import create_task, gather, sleep
+from asyncio import Event, create_task, gather, sleep
 
 import pytest
 
-from kits.account_kit import get, group, link, restart, shows
+from kits.account_kit import get, group, link, restart, shows, until
 from kits.move_kit import add, b64, befriend, diary, fetch, private, read, say
 from kukuri_sidecar.errors import MemberAbsent, ModeMismatch, MoveIncomplete, NotPermitted, UnknownMember
 from kukuri_sidecar.rooms.account.account import Account
@@ -97,8 +97,9 @@ async def test_what_comes_behind_a_confirmation_is_confirmed_too(town, monkeypat
     async def confirm_and_post(*args):
         whole = await confirm(*args)
         if not (pauses and tickets):
-            tickets.append(await add(ben, topic, b"late %d" % len(tickets)))
-            await say(ben, topic, tickets[-1])
+            author = ben if pauses else old
+            tickets.append(await add(author, topic, b"late %d" % len(tickets)))
+            await say(author, topic, tickets[-1])
             await sleep(1)
             await read(old, topic, tickets[-1])
         return whole
@@ -109,10 +110,66 @@ async def test_what_comes_behind_a_confirmation_is_confirmed_too(town, monkeypat
         await gather(old.kill(), ben.kill())
         assert await read(new, topic, tickets[0]) == b"late 0"
     else:
-        with pytest.raises(MoveIncomplete):
+        with pytest.raises(MoveIncomplete, match=r"kept changing.*'diary'"):
             await finish(old, new)
         await say(old, topic, "still here")
         assert (await held(old), await get(old, "standing")) == ([topic], "active")
+
+
+async def chatter(ben, topic, stop):
+    """Write a message and a value three times a second, and return how many."""
+    written = 0
+    while not stop.is_set():
+        await say(ben, topic, "chatter")
+        await ben.call("state.set", topic_id=topic, key=f"key {written}", value_b64=b64(b"chatter"))
+        written += 1
+        await sleep(0.3)
+    return written
+
+
+async def totals(laptop, topic):
+    return await count(laptop, topic), len((await laptop.call("state.list", topic_id=topic))["entries"])
+
+
+@in_town
+async def test_a_move_finishes_while_somebody_keeps_writing(town, monkeypatch):
+    old, new, topic, _, ben, _ = await fetched_diary(town)
+    check, held_last = Account.is_as_confirmed, []
+
+    async def check_and_count(*args):
+        held_last[:] = zip(await totals(old, topic), await totals(new, topic), strict=True)
+        return await check(*args)
+
+    monkeypatch.setattr(Account, "is_as_confirmed", check_and_count)
+    writing = create_task(chatter(ben, topic, stop := Event()))
+    assert (await finish(old, new))["moved"] == [topic]
+    assert all(0 < on_old <= on_new for on_old, on_new in held_last)
+    stop.set()
+    written = await writing
+    await until(lambda: totals(new, topic), (1 + written, written))
+
+
+@in_town
+async def test_a_busy_group_catches_up_after_a_move_that_fails(town, monkeypatch):
+    old, new, topic, _, ben, _ = await fetched_diary(town)
+    confirm, asked = Account.confirm, []
+
+    async def confirm_once(*args):
+        asked.append(args)
+        if len(asked) == 1:
+            return await confirm(*args)
+        await sleep(2)
+        stop.set()
+        await sleep(10)
+        raise MemberAbsent("the new device is gone", reason="unreachable")
+
+    monkeypatch.setattr(Account, "confirm", confirm_once)
+    writing = create_task(chatter(ben, topic, stop := Event()))
+    with pytest.raises(MemberAbsent):
+        await finish(old, new)
+    written = await writing
+    await sleep(3)
+    assert await totals(old, topic) == (1 + written, written)
 
 
 @in_town
@@ -201,6 +258,12 @@ async def test_a_left_group_can_be_forgotten_and_still_be_entered(town):
     await restart(new)
     assert await get(new, "rooms") == []
     await shows(old, diary="in")
+    await fetch(new, old, topic, "has left or declined")
+    await restart(new)
+    await shows(new, diary="offered")
+    await new.call("account.forget", topic_id=topic)
+    await finish(old, new, dry_run=True)
+    assert await get(new, "rooms") == []
     await new.call("account.add", topic_id=topic)
     await shows(new, diary="in")
     await new.call("topic.leave", topic_id=topic)

@@ -1,6 +1,6 @@
 """The devices of one account open the same invitation that needs approval, and stay one person."""
 
-from asyncio import sleep
+from asyncio import sleep, wait_for
 from base64 import b64decode, b64encode
 
 import pytest
@@ -228,6 +228,10 @@ async def test_a_split_is_explained_and_the_advice_undoes_it(town):
     for one, other in ((phone, laptop), (laptop, phone)):
         found = (await findings(one, topic))["persons_differ"]
         assert (found["peers"], "erases" in found["remedy"]) == ([other.id], True)
+    fetched = await wait_for(laptop.call("account.fetch", endpoint_id=phone.id), 5)
+    preview = await wait_for(phone.call("account.finish_move", endpoint_id=laptop.id, dry_run=True), 5)
+    for result in (fetched, preview):
+        assert (result["incomplete"], codes(result)[0]) == ([topic], "persons_differ")
 
     await laptop.call("topic.leave", topic_id=topic)
     await laptop.call("account.add", topic_id=topic)

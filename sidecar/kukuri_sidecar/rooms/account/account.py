@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Container, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from math import inf
 from typing import Any, Literal
 
@@ -354,6 +354,14 @@ class Account:
         return (
             self.completeness.shares(room, device) and self._giving.answered.get((device, room)) == ours.ends
         )
+
+    @contextmanager
+    def standing_still(self, room: TopicId) -> Iterator[None]:
+        """Keep other members from changing this device's copy of a group, so that a confirmation lasts."""
+        with ExitStack() as stack:
+            for copy in self.completeness.copies(room):
+                stack.enter_context(copy.standing_still())
+            yield
 
     async def decline(self, room: TopicId) -> bool:
         """Stop waiting for a group that is not joined; return whether we were. Raises StorageError."""

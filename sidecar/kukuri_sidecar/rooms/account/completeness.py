@@ -46,7 +46,7 @@ class Completeness:
         """Return the groups that are being fetched, or whose first fetch was cut short."""
         behind, found = self._driver.ledger.behind, set()
         for room, group in self._driver.groups().items():
-            exchanges = [one.exchange for one in self._copies(room)]
+            exchanges = [one.exchange for one in self.copies(room)]
             ends = (
                 any(one.result and one.result.complete for one in each.partners.values())
                 for each in exchanges
@@ -80,7 +80,7 @@ class Completeness:
     def _compared(self, device: bytes) -> dict[bytes, bool]:
         rooms = dict(self._at_removal.get(device, {}))
         for room in self.rooms_of(device):
-            copies = (self._driver.state, *self._copies(room))
+            copies = (self._driver.state, *self.copies(room))
             rooms.setdefault(
                 room, self.shares(room, device) and all(has_all_of(one, device) for one in copies)
             )
@@ -111,7 +111,8 @@ class Completeness:
                 return False
         return True
 
-    def _copies(self, room: bytes) -> list[LocalCopy]:
+    def copies(self, room: bytes) -> list[LocalCopy]:
+        """Return a group's history and state, as far as this device stores them."""
         both = self._files.history.open.get(TopicId(room)), self._files.states.open.get(TopicId(room))
         return [one for one in both if one]
 

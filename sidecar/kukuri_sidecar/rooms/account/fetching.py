@@ -14,6 +14,7 @@ from kukuri_sidecar.node.topics.joining import Joining
 from kukuri_sidecar.notes import Note
 from kukuri_sidecar.proto.group.account.core import Account
 from kukuri_sidecar.proto.group.account.driver import Plan
+from kukuri_sidecar.proto.group.account.status import SPLIT
 from kukuri_sidecar.proto.group.keyring import random_bytes
 from kukuri_sidecar.proto.history.exchange import SLOW_LINE_S
 from kukuri_sidecar.rooms.account.completeness import Completeness, has_all_of
@@ -177,11 +178,15 @@ class Fetch:
     async def _fetch(self, room: TopicId) -> None:
         report = self._driver.ledger.rooms.get(room)
         if report and report.state == "left" and room not in self._driver.groups():
+            if self._only is None:  # The host is told to enter the group, so it must see it.
+                self._driver.ledger.forgotten.discard(room)
             raise _Incomplete(LEFT)
         with anyio.move_on_after(PATIENCE_S):
             while not self._completeness.shares(room, self._device):
                 if room not in self._completeness.rooms_of(self._device):
                     break
+                if self._device in self._rules().split_from(room):
+                    raise _Incomplete(SPLIT)
                 await anyio.sleep(POLL_S)
         if not self._completeness.shares(room, self._device):
             raise _Incomplete(OUTSIDE)

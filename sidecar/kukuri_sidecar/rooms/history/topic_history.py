@@ -248,7 +248,7 @@ class TopicHistory(LocalCopy):
             self._due_bytes -= len(due[2])
             self.exchange.offer_again(anyio.current_time() + REPEAT_S, but=due[0])
             self.wake()
-        if not self.can_store(len(content)):
+        if not self.can_store(len(content)) or (self.is_standing_still and not flags & OURS):
             return True
         self.newest = self._add(Kind.MESSAGE, envelope, content, flags)
         return self.newest is not None

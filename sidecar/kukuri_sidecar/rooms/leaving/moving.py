@@ -1,6 +1,7 @@
 """Finishes a move to a new computer: leaves the groups that it holds whole, and then the account.
 
 - A group is erased only if the new device has confirmed it during this call, and nothing has come since.
+- While a group is being left, it stores nothing more from other members, so a confirmation can last.
 - Any other room stays on this device, and stops the move unless the host has named it.
 - No leave is given ``discard``.
 """
@@ -15,17 +16,21 @@ import anyio
 
 from kukuri_sidecar.errors import LastCopy, MoveIncomplete, UnknownTopic
 from kukuri_sidecar.notes import Note
+from kukuri_sidecar.proto.group.account.status import SPLIT
 from kukuri_sidecar.rooms.account.account import Account
 from kukuri_sidecar.rooms.groups.service import Groups
 from kukuri_sidecar.rooms.leaving.service import Leaving
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-ROUNDS = 5  # Ours: a round takes about a second, so only a group that never pauses uses them up.
+ROUNDS = 5  # Ours: two are enough, unless this device keeps writing or others keep retracting.
 
 LACKING = Note(
     "move_incomplete",
     "the new device is not known to have all messages, values and files of these groups (fetch there, and "
     "follow its notes)",
+)
+BUSY = Note(
+    "move_busy", "these groups have kept changing (stop writing here, and try again when they are quiet)"
 )
 UNSHARED = Note(
     "move_unshared", "these rooms do not follow the account (share a local group first, or make a backup)"
@@ -53,6 +58,7 @@ class Move:
         self._leaving, self._groups, self._account = leaving, groups, account
         self._device, self._remove_blobs = device, remove_blobs
         self._names: dict[TopicId, str | None] = {}
+        self._busy: set[TopicId] = set()
 
     async def finish(self, without: Collection[TopicId], *, dry_run: bool) -> Moved:
         """Raises MoveIncomplete, MemberAbsent, UnknownMember, and what the leaves raise."""
@@ -110,21 +116,24 @@ class Move:
             if not await self._account.is_as_confirmed(self._device, room):
                 raise _Changed
 
-        for _ in range(ROUNDS):
-            try:
-                _, outcome = await self._leaving.leave(
-                    room,
-                    forget=True,
-                    discard=False,
-                    remove_blobs=self._remove_blobs,
-                    cursor_prefix=None,
-                    last_check=require_unchanged,
-                )
-            except (_Changed, LastCopy):
-                if not await self._account.confirm(self._device, [room]):
-                    return None
-            else:
-                return outcome.notes()
+        with self._account.standing_still(room):
+            for tries in range(1, ROUNDS + 1):
+                try:
+                    _, outcome = await self._leaving.leave(
+                        room,
+                        forget=True,
+                        discard=False,
+                        remove_blobs=self._remove_blobs,
+                        cursor_prefix=None,
+                        last_check=require_unchanged,
+                    )
+                except (_Changed, LastCopy) as obstacle:
+                    if not await self._account.confirm(self._device, [room]):
+                        return None
+                    if tries == ROUNDS and isinstance(obstacle, _Changed):
+                        self._busy.add(room)
+                else:
+                    return outcome.notes()
         return None
 
     def _require_named(self, staying: Collection[TopicId], without: Collection[TopicId]) -> None:
@@ -137,10 +146,11 @@ class Move:
 
     def _reasons(self, staying: Collection[TopicId]) -> list[Note]:
         shared = {one["topic_id"] for one in self._account.describe()["rooms"] if one["status"] != "local"}
-        lacking = [one for one in staying if one.hex() in shared]
-        unshared = [one for one in staying if one.hex() not in shared]
-        both = (LACKING, lacking), (UNSHARED, unshared)
-        return [note.about(self._named(rooms)) for note, rooms in both if rooms]
+        reasons: dict[Note, list[TopicId]] = {LACKING: [], BUSY: [], SPLIT: [], UNSHARED: []}
+        for room in staying:
+            why = SPLIT if self._account.split_from(room) else LACKING if room.hex() in shared else UNSHARED
+            reasons[BUSY if room in self._busy else why].append(room)
+        return [note.about(self._named(rooms)) for note, rooms in reasons.items() if rooms]
 
     def _named(self, rooms: Collection[TopicId]) -> dict[str, str | None]:
         return {one.hex(): self._names.get(one) for one in rooms}

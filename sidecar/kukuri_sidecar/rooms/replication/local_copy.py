@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 
 import anyio
 
@@ -35,7 +36,7 @@ class LocalCopy(ABC):
         self, topic: Topic, store: SqlStore, saver: Saver | None, sender: HistorySender, disk: Disk
     ) -> None:
         self.topic, self.store, self.saver = topic, store, saver
-        self.is_closed = False
+        self.is_closed = self.is_standing_still = False
         self._context, self._sender, self._disk = topic.context, sender, disk
         self._lines = TopicLines(sender, self.wake, self._is_kept_by)
         self._lock = anyio.Lock()
@@ -96,6 +97,17 @@ class LocalCopy(ABC):
         if not self.exchange.partners:
             self.catch_up.update(None, is_alone=True)
         self.wake()
+
+    @contextmanager
+    def standing_still(self) -> Iterator[None]:
+        """Store nothing that others write, and catch up afterwards. They see that we lack it."""
+        self.is_standing_still = True
+        try:
+            yield
+        finally:
+            self.is_standing_still = False
+            self.exchange.fetch_again(anyio.current_time())
+            self.wake()
 
     def wake(self) -> None:
         """Look at the exchange in the next iteration of the event loop."""

@@ -24,7 +24,7 @@ from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.rooms.replication.inbox import HistoryInbox
 from kukuri_sidecar.rooms.replication.part import CopyPart
-from kukuri_sidecar.rooms.replication.stream import HistorySender
+from kukuri_sidecar.rooms.replication.stream import HistorySender, is_page
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 if TYPE_CHECKING:
@@ -218,6 +218,8 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
         try:
             message = self._decode(body)
             if message and (copy := self.open.get(message.topic_id)) and not copy.unsent.take(peer, message):
+                if copy.is_standing_still and is_page(body):
+                    return
                 copy.receive(peer, message)
         except DecodeError:
             self._peers.reputation.report(peer, Fault.FALSE_HISTORY)

@@ -211,7 +211,8 @@ class AccountFinishMoveResult(Result):
     """Result of `account.finish_move`."""
 
     moved: Annotated[
-        list[TopicIdHex], Meta(description="The groups that the new device has whole, and this one leaves.")
+        list[TopicIdHex],
+        Meta(description="The groups that the new device has whole, and this one leaves or would."),
     ]
     incomplete: Annotated[
         list[TopicIdHex],

@@ -1,3 +1,4 @@
+import type { Note } from "kukuri-sidecar/page";
 import { Button, useAccount, useSettings } from "kukuri-sidecar/react";
 import { useRef, useState } from "react";
 
@@ -20,6 +21,7 @@ const FETCHED = "Your groups are here. Finish the move under Devices on the old 
 const MISSING =
   "Something is missing. Repeat the move, or finish without it under Devices on the old device.";
 const UNREACHED = "The new device does not answer. Open the app there, and try again.";
+const NEEDS_SECRET = "On the new device, changing roles or adding devices will need your secret.";
 
 /** This setting tells the old device to offer the second step. */
 const settingOf = (id: string) => `moved/${id}`;
@@ -38,7 +40,8 @@ export function MoveHere({ node, id }: Props) {
     });
     await account.settings.set(settingOf(id), true);
 
-    const points = wordsOf(notes);
+    // The fetch may have listed a forgotten group again.
+    const points = wordsOf(notes, (await account.get()).rooms);
     const names = unreadable.map((file) => file.name ?? "a picture");
     if (names.length > 0) points.push(`Unreadable there: ${names.join(", ")}.`);
     tell(notes.length > 0 ? MISSING : FETCHED, points);
@@ -73,13 +76,19 @@ export function FinishMove({ node, id }: Props) {
   if (target?.standing !== "active") return null;
   const newId = target.id;
 
+  /** Each group has a note about the secret, which the user needs only once. */
+  function pointsOf(notes: Note[]) {
+    const others = notes.filter(({ code }) => code !== "person_key_only_in_account");
+    return [...wordsOf(others), ...(others.length < notes.length ? [NEEDS_SECRET] : [])];
+  }
+
   async function ask() {
     setChecking(true);
     const preview = account.previewFinishMove(newId).finally(() => setChecking(false));
     const { incomplete, notes } = await preview.catch(explain);
     named.current = incomplete;
     const text = incomplete.length > 0 ? ASK_WITHOUT : ASK_FINISH;
-    return <Points text={text} points={wordsOf(notes)} />;
+    return <Points text={text} points={pointsOf(notes)} />;
   }
 
   async function finish() {
@@ -89,7 +98,8 @@ export function FinishMove({ node, id }: Props) {
       incomplete.length > 0
         ? "This device has left the account. The groups that are still listed here have not moved."
         : "You have moved.";
-    tell(text, wordsOf(notes.filter(({ code }) => !code.startsWith("move_"))));
+    // The question has said why groups stay.
+    tell(text, pointsOf(notes.filter(({ code }) => !/^move_|^persons_differ$/.test(code))));
   }
 
   return (

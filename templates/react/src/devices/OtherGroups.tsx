@@ -9,6 +9,8 @@ const STATUS: Record<string, string> = {
   waiting: "On its way.",
   local: "Only on this device.",
 };
+const ASK_FORGET =
+  "Take this group off the list? It is listed again if you move from a device that is in it.";
 
 /** The groups that this device has left or waits for, and those that do not follow the account. */
 export function OtherGroups({ node, info }: { node: Connection; info: AccountInfo }) {
@@ -35,7 +37,12 @@ export function OtherGroups({ node, info }: { node: Connection; info: AccountInf
                 </Button>
               )}
               {!joined.includes(id) && (
-                <Button className="small" action={() => account.forgetRoom(id)}>
+                <Button
+                  className="small"
+                  ask={ASK_FORGET}
+                  answers={{ yes: "Forget" }}
+                  action={() => account.forgetRoom(id)}
+                >
                   Forget
                 </Button>
               )}

@@ -1,4 +1,4 @@
-import type { Note } from "kukuri-sidecar/page";
+import type { AccountInfo, Note } from "kukuri-sidecar/page";
 import { useAccount, useRooms } from "kukuri-sidecar/react";
 
 import { type Connection, OPTIONS } from "../model";
@@ -14,6 +14,7 @@ const WORDS: Record<string, string> = {
   // A move
   move_incomplete:
     "The new device may lack messages or pictures. Press “Move from it” there to see why.",
+  move_busy: "This group is busy. Try again when it is quiet.",
   move_unshared: "This is not part of your account, so nothing of it has moved.",
   group_left: "This device has left the group. Enter it again, and repeat the move.",
   not_same_person: "This device has not been let in as you yet.",
@@ -21,7 +22,6 @@ const WORDS: Record<string, string> = {
   data_lacking: CHECK_DISK,
   data_unreadable: CHECK_DISK,
   files_unreadable: "The old device can no longer read some files.",
-  person_key_only_in_account: "Changing roles or adding devices will need your secret.",
 
   // A group that this device is not in
   awaits_link: UNLOCK_OR_DEVICE,
@@ -42,12 +42,12 @@ const WORDS: Record<string, string> = {
 /** Returns a function that words notes, each after the names of the groups that it is about. */
 export function useAccountWords(node: Connection) {
   const joined = useRooms(node, OPTIONS).data;
-  const listed = useAccount(node).data?.rooms ?? [];
-  const nameOf = (id: string) =>
-    [...joined, ...listed].find((room) => room.id === id)?.name ?? `Group ${shortId(id)}`;
+  const shown = useAccount(node).data?.rooms ?? [];
 
-  return (notes: Note[]) =>
+  return (notes: Note[], listed: AccountInfo["rooms"] = shown) =>
     notes.map((note) => {
+      const nameOf = (id: string) =>
+        [...joined, ...listed].find((room) => room.id === id)?.name ?? `Group ${shortId(id)}`;
       const words = WORDS[note.code] ?? wordsOf([note]).join("");
       const ids = note.values.topic_ids;
       // The sidecar's own message names the groups already.
