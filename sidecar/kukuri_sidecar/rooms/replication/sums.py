@@ -84,8 +84,9 @@ def sums(query: Query, kind: int, bounds: Sequence[bytes], unsaved: list[bytes])
 
 def count_from(query: Query, kind: int, low: bytes) -> int:
     """Return the number of saved entries from ``low`` on. Only the first block's rows are counted."""
-    end, later = query(_LATER_BLOCKS, (kind, low))[0]
-    return int(later + query(_COUNT, (kind, low, end or END))[0][0])
+    for end, later in query(_LATER_BLOCKS, (kind, low)):
+        return int(later + sum(count for (count,) in query(_COUNT, (kind, low, end or END))))
+    return 0  # A read that fails gives no row.
 
 
 def split(query: Query, kind: int, low: bytes, high: bytes, unsaved: list[bytes]) -> list[bytes]:
