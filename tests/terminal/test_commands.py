@@ -173,6 +173,14 @@ def test_tab_completes(shell: str, typed: str, wanted: str, tmp_path: Path) -> N
     assert sorted(line.split()[0] for line in found.splitlines()) == sorted(wanted.split())
 
 
+def test_zsh_gets_a_script_that_registers_the_program() -> None:
+    script = run("completion", "zsh").stdout
+    assert script.startswith("#compdef kukuri-sidecar\n")
+    if shutil.which("zsh"):
+        ask = f"autoload compinit; compinit -u -D\n{script}\nprint $_comps[kukuri-sidecar]"
+        assert subprocess.check_output(["zsh", "-fc", ask], text=True).strip()
+
+
 def test_drawing_is_loaded_only_to_draw() -> None:
     code = "import sys, kukuri_sidecar.terminal.arguments as a; a.make_parser(); print(*sys.modules)"
     modules = subprocess.run(

@@ -85,8 +85,7 @@ async def test_it_opens_whole_and_is_written_back_whole(profile: Path) -> None:
 
     new = read(profile)
     assert [one["name"] for one in new["topics"]["topics"] if one.pop("expected_ms", None)] == ["garden"]
-    assert set(os.listdir(profile)) >= set(os.listdir(FIXTURE))
-    assert not [name for name in os.listdir(profile) if name.endswith(".corrupt")]
+    assert set(os.listdir(profile)) == {*os.listdir(FIXTURE), "format", "lock"}
     for name in ("identity", "config", "opinions"):
         assert new[name] == OLD[name]
     assert OLD["records"]["records"][0] in new["records"]["records"]

@@ -83,10 +83,9 @@ def _fill(client: Host, dialled, up: int) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("is_acked_late", [False, True])
-# At 30 % loss with late ACKs, one seed in eight misses the limit; 1 is one of them.
-@pytest.mark.parametrize("seed", [2, *slow(3, 4)])
+@pytest.mark.parametrize("seed", [1, *slow(2, 4)])
 @pytest.mark.parametrize(
-    ("loss", "rate", "limit_s"), [(0.01, 1_000, 0.25), (0.05, 1_000, 0.5), (0.2, 100, 0.5), (0.3, 100, 1.0)]
+    ("loss", "rate", "limit_s"), [(0.01, 1_000, 0.25), (0.05, 1_000, 0.5), (0.2, 100, 0.5)]
 )
 def test_messages_arrive_in_time_over_a_lossy_path(
     loss: float, rate: int, limit_s: float, seed: int, is_acked_late: bool
@@ -94,6 +93,17 @@ def test_messages_arrive_in_time_over_a_lossy_path(
     # A loss in the last round trip waits for a timer; in 5 s those messages are at most the last 1 %.
     times = delivery_times(NAME, loss=loss, rate=rate, seconds=5, seed=seed, is_acked_late=is_acked_late)
     assert times[int(0.99 * len(times))] <= limit_s
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_acked_late", [False, True])
+def test_most_runs_are_in_time_when_three_packets_in_ten_are_lost(is_acked_late: bool) -> None:
+    # About one run in ten is late, so no single seed says much.
+    runs = [
+        delivery_times(NAME, loss=0.3, rate=100, seconds=5, seed=seed, is_acked_late=is_acked_late)
+        for seed in range(1, 21)
+    ]
+    assert sum(times[int(0.99 * len(times))] > 1.0 for times in runs) <= 4
 
 
 @pytest.mark.long
