@@ -8,7 +8,7 @@ from kits.cases import slow
 from kukuri_sidecar.node.rendezvous.resting import AWAKE_S, FEW_DEVICES, WAKES_BURST
 from sim.town import quiet
 from sim.town.stories import WAYS
-from sim.town.system import OURS
+from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 long = pytest.mark.long
@@ -30,6 +30,28 @@ async def wait_alone(town, laptop, days, for_s=AWAKE_S + 30):
 def test_a_quiet_story_keeps_its_time(number):
     story = quiet.tell(number)
     assert not story.late, str(story)
+
+
+@pytest.mark.parametrize("is_resting", [True, pytest.param(False, marks=long)])
+@in_town
+async def test_a_recovery_key_finds_a_lone_member_without_the_pkarr_relay(town, is_resting):
+    owner, heir = (
+        town.laptop(),
+        town.laptop(WAYS["no pkarr"], program=OURS if is_resting else released_program()),
+    )
+    topic_id = await quiet.found(town, owner)
+    recovery = (await owner.call("group.export", topic_id=topic_id))["recovery"]
+    await quiet.admit(town, topic_id, owner, ben := town.laptop())
+    for one in (owner, ben):
+        await one.quit()
+    town.set_time(4.5)
+    town.skip_days(2 if is_resting else 0)
+    await ben.start()
+    await sleep(2.6 * 3600)  # By then, the roster that he has written is under a key that has ended.
+    assert await quiet.rests(ben) == is_resting
+    await heir.start()
+    await heir.join(invitation=recovery)
+    assert await quiet.meet(town, topic_id, ben, heir, quiet.BY_ROSTER_S) < quiet.BY_ROSTER_S
 
 
 @long

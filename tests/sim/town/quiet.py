@@ -8,11 +8,12 @@ from sim.town.system import OURS, released_program
 from sim.town.town import run
 
 FORGOTTEN_S = 1_900.0  # By then the DHT has dropped the announces of a start.
-WITHOUT_RELAY_S, BY_POLL_S = 240.0, 300.0
+WITHOUT_RELAY_S, BY_POLL_S, BY_ROSTER_S = 240.0, 300.0, 7_260.0
 # The lengths share no factor, so that consecutive seeds go through all pairs.
 VISITORS = ("new address", "guest", "recovery key", "never met", "waking", "no relay", "invited now")
 PKARR = ("works", "fails for the visitor", "fails for both", "fails for the waiter")
 NEWCOMERS = ("guest", "recovery key", "invited now")  # A keeper cannot let them in.
+DIRECT = {"relay": {"direct_with": "anybody"}}
 
 
 async def found(town, founder, *guests, role="member"):
@@ -34,10 +35,10 @@ async def admit(town, topic_id, inviter, guest, role="member"):
     await sleep(2)
 
 
-async def meet(town, topic_id, one, other):
+async def meet(town, topic_id, one, other, most_s=2 * BY_POLL_S):
     """Return the seconds until the two are neighbours; a keeper cannot talk."""
     began = town.now
-    while town.now < began + 2 * BY_POLL_S:
+    while town.now < began + most_s:
         if one.id in other.neighbors(topic_id) and other.id in one.neighbors(topic_id):
             break
         await sleep(0.25)
@@ -59,7 +60,9 @@ class Story:
             self._days = min(self._days, 4)
         self.ways, self.meetings, self.late = f"pkarr {self._pkarr}", [], []
         routers = ["cone"] if self._who == "no relay" else ["cone", "cone", "symmetric"]
-        self._waiter = town.laptop(router=rng.choice(routers))
+        # The changelog asks for this while a member with the last release has no relay.
+        self._config = DIRECT if self._is_released and self._who == "no relay" else {}
+        self._waiter = town.laptop(self._config, router=rng.choice(routers))
         self._visitor = town.laptop(
             WAYS.get(self._who),
             router=rng.choice(routers),
@@ -97,7 +100,7 @@ class Story:
             await visitor.start()
         if way_in:
             await visitor.join(**way_in)
-        took_s = await meet(town, topic_id, waiter, visitor)
+        took_s = await meet(town, topic_id, waiter, visitor, self._limit_s() + BY_POLL_S)
         if not self._has_keeper:
             took_s += await town.talk([(topic_id, [waiter, visitor])])
         self.meetings = [Meeting(self._who, took_s, self._limit_s())]
@@ -107,7 +110,7 @@ class Story:
     async def _prepare(self):
         """Return the group's id, and the params of the visitor's join if it is no member yet."""
         town, waiter, visitor, way_in = self.town, self._waiter, self._visitor, None
-        founder, role = town.laptop(), "keeper" if self._has_keeper else "member"
+        founder, role = town.laptop(self._config), "keeper" if self._has_keeper else "member"
         if self._who == "invited now":
             topic_id = await found(town, waiter, founder)
         elif self._who == "never met":
@@ -146,8 +149,11 @@ class Story:
     def _limit_s(self):
         if self._who == "no relay":
             return WITHOUT_RELAY_S
-        if self._who in ("recovery key", "never met") and self._visitor in self.town.pkarr.fails_for:
-            return BY_POLL_S
+        if self._visitor in self.town.pkarr.fails_for:
+            if self._who == "recovery key" or (self._is_released and self._who in ("guest", "never met")):
+                return BY_ROSTER_S
+            if self._who == "never met":
+                return BY_POLL_S
         return AT_ONCE_S if self._pkarr == "works" else SOON_S
 
 
