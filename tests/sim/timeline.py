@@ -21,6 +21,11 @@ def order(message):
     return tuple(message[key] for key in ("author_time_ms", "author", "author_session", "author_seq"))
 
 
+def place(message):
+    """A public topic sorts a post that is dated ahead at its arrival."""
+    return message.get("sort_time_ms", message["author_time_ms"]), *order(message)
+
+
 def writer(message):
     return message["person"] or message["author"]
 
@@ -40,7 +45,7 @@ def fold(stored, own, present=None):
     for one in stored:
         if (data := data_of(one)).get("kind") in ("edit", "reaction"):
             attached[data["target"], one["other_person"]].append((data, one))
-    for post in sorted(stored, key=order, reverse=True):
+    for post in sorted(stored, key=place, reverse=True):
         if (content := data_of(post)).get("kind") in ("edit", "reaction"):
             continue
         its, people = attached[post["message_id"], post["other_person"]], defaultdict(set)
@@ -243,7 +248,7 @@ class TimelineLife:
         await device.call("topic.mark_read", mark=name, up_to=up_to, with_person=person)
         read = device.read[name, person]
         for one in stored:
-            if not up_to or order(one) <= order(post):
+            if not up_to or place(one) <= place(post):
                 read[order(one)[1:3]] = max(read[order(one)[1:3]], one["author_seq"])
 
     async def _switch(self, device, _):
