@@ -60,8 +60,9 @@ class Story:
             self._days = min(self._days, 4)
         self.ways, self.meetings, self.late = f"pkarr {self._pkarr}", [], []
         routers = ["cone"] if self._who == "no relay" else ["cone", "cone", "symmetric"]
-        # The changelog asks for this while a member with the last release has no relay.
-        self._config = DIRECT if self._is_released and self._who == "no relay" else {}
+        # A keeper and the last release lack the key of the announces, so without a relay they need this.
+        lacks_key = self._is_released or self._has_keeper
+        self._config = DIRECT if lacks_key and self._who == "no relay" else {}
         self._waiter = town.laptop(self._config, router=rng.choice(routers))
         self._visitor = town.laptop(
             WAYS.get(self._who),
