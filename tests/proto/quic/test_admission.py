@@ -63,7 +63,7 @@ def test_loopback_is_no_single_ip() -> None:
 
 @pytest.mark.parametrize(
     ("limits", "limit_s"),
-    [({}, 10), ({"handshake_deadline_s": Fixed(5)}, 5), ({"retry_at_half_open": 1}, 5)],
+    [({}, 30), ({"handshake_deadline_s": Fixed(5)}, 5), ({"retry_at_half_open": 1}, 5)],
     ids=["free places", "set by the host", "crowded"],
 )
 def test_an_unfinished_handshake_ends_at_its_deadline_however_much_the_client_talks(limits, limit_s) -> None:

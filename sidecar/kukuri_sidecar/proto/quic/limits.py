@@ -31,7 +31,8 @@ class QuicLimits(Struct, frozen=True):
     retry_at_initials_per_s: float = 20.0
     # An inbound handshake is aborted this long after it began, even if packets keep arriving.
     handshake_deadline_s: float = 5.0
-    slow_handshake_s: float = 10.0  # It gets this long instead while few others are unfinished.
+    # It gets this long instead while few others are unfinished, as the dialler may wait as long.
+    slow_handshake_s: float = LONGEST_DIAL_S
     handshake_grace_s: float = 1.0  # When all slots are taken, a handshake older than this may be evicted.
     # Once a dialled address has answered, it has this long to complete the handshake.
     dial_stall_s: float = 2.0
