@@ -78,6 +78,11 @@ class Providers:
         is_keeper = self.topic and self.topic.role_of(peer) == "keeper"
         return peer != self._peers.own_id and not (is_keeper or self._has_fallback) and self._is_party(peer)
 
+    def is_online(self, peer: EndpointId) -> bool:
+        """Return whether a peer is connected, or in the topic's list of members who are online."""
+        is_present = self.topic is not None and peer in self.topic.part(Presence).present()
+        return is_present or self._peers.connection(peer) is not None
+
     async def vet(self, peer: EndpointId) -> None:
         """Return once the peer may learn the hash. Raises UnknownBlob and the errors of a dial."""
         if (topic := self.topic) and not topic.is_member(peer):

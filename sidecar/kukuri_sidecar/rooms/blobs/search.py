@@ -42,6 +42,7 @@ HEAD_START_S = 0.25  # A provider has this long before the next one is asked too
 PARALLEL_QUESTIONS = 8  # A connected provider is asked even beyond this number.
 CHECK_S = 5.0  # A provider is left after this long without data, or with little if another may be faster.
 RETRY_S = 0.5
+SLOW_RTT_S = 2.5  # At least this is the round trip of a peer that is online and lets a dial time out.
 CLOSES = 2  # A provider that closes this many connections without ever answering refuses us.
 FIRST_ROUND_S, LAST_ROUND_S = 1.0, 300.0  # With `wait`, the pause between rounds doubles in this range.
 
@@ -68,6 +69,7 @@ class Search:
         self._failures: dict[EndpointId, SidecarError] = {}
         self._liars: set[EndpointId] = set()
         self._answered: set[EndpointId] = set()
+        self._slow: set[EndpointId] = set()  # Their dial has timed out while they seemed online.
         self._closes: Counter[EndpointId] = Counter()
         self._to_ask: dict[EndpointId, None] = {}  # the next one last
         self._asking: dict[EndpointId, tuple[anyio.CancelScope, Line]] = {}
@@ -137,6 +139,7 @@ class Search:
             self.rates = {peer: inf for peer in self.providers.next_round() if peer not in self._liars}
         self._failures.clear()
         self._answered.clear()
+        self._slow.clear()
         self._closes.clear()
         self.renew()
 
@@ -188,8 +191,11 @@ class Search:
         except HandshakeFailed:
             self._drop(peer, UnknownBlob("the provider does not speak iroh-blobs"))
         except SidecarError as exc:
-            is_slow = isinstance(exc, DialTimeout) and self._channels.peers.connection(peer)
-            if self.rates.get(peer) == inf and not (is_slow or isinstance(exc, LimitReached)):
+            if isinstance(exc, DialTimeout | UdpBlocked) and self.providers.is_online(peer):
+                self._slow.add(peer)
+                self._stretch(SLOW_RTT_S)
+                self._postpone(peer, TransferStalled("the provider is online, but has not answered in time"))
+            elif self._is_untried(peer) and not isinstance(exc, LimitReached):
                 self._drop(peer, exc.to_keep())
             else:  # It has answered before, and may be restarting.
                 self._postpone(peer, self._failures.get(peer) or exc.to_keep())
@@ -198,6 +204,9 @@ class Search:
         """Never ask a provider again."""
         self._liars.add(peer)
         self._drop(peer, BlobCorrupt("a provider has sent false data"))
+
+    def _is_untried(self, peer: EndpointId) -> bool:
+        return self.rates.get(peer) == inf or (peer in self._slow and peer not in self._answered)
 
     async def _ask_around(self) -> Found | None:
         self._stretch(self._channels.peers.links.rtt_s(*self.rates))
