@@ -287,7 +287,7 @@ def test_a_spoofed_initial_gets_at_most_three_times_its_bytes() -> None:
     (data,) = initials(net, 1)
     server.core.receive([(data, address(1))], net.now)
     server.pump()
-    net.run(10)
+    net.run(QuicLimits().slow_handshake_s)
     assert 0 < server.bytes_out <= 3 * len(data)
     assert not server.core.connections
 
