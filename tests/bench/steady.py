@@ -168,6 +168,9 @@ async def watch(host: Sidecar, seconds: float, every_s: float) -> tuple[float, f
         sizes.append(size(pid, now))
         if len(sizes) % 60 == 0:
             print(f"{now / 60:6.0f} min  RSS {sizes[-1].rss:.1f}, own {sizes[-1].own:.1f} MiB", flush=True)
+        for event in host.events:
+            if event["type"] == "peer.state" and event["state"] == "disconnected":
+                print(f"{now / 60:6.1f} min  a peer has gone: {event['reason']}", flush=True)
         host.events.clear()
         host._untaken.clear()
         await anyio.sleep(every_s)
@@ -175,7 +178,7 @@ async def watch(host: Sidecar, seconds: float, every_s: float) -> tuple[float, f
     return 100 * (cpu_seconds(pid) - cpu) / took, (wake_ups(pid) - woken) / took, sizes
 
 
-async def measure(options: argparse.Namespace) -> None:
+async def measure(options: argparse.Namespace) -> list[Row]:
     with lan("here", "there") as room, TemporaryDirectory() as folder:
         here, there = room["here"], room["there"]
         for number in range(options.peers):
@@ -203,11 +206,14 @@ async def measure(options: argparse.Namespace) -> None:
         print(f"{connected} peers, {options.topics} topics, load {os.getloadavg()[0]:.1f}")
         rss = [one.rss for one in sizes]
         grown = growth_per_hour(sizes[len(sizes) // 5 :])  # pools and caches fill during the first fifth
-        print(Row("% of a core, wake-ups a second", f"{cpu:.1f}, {woken:.0f}"))
-        print(Row("RSS peak, MiB", f"{max(rss):.1f}", "<= 75", max(rss) <= 75))
-        print(Row("growth, MiB/h", f"{grown:.2f} over {options.minutes:g} min", "<= 1", grown <= 1))
-        heard = metrics["gossip"]["received"] - before["gossip"]["received"]
-        print(Row("messages heard a second", f"{heard / (60 * options.minutes):.0f}"))
+        heard = (metrics["gossip"]["received"] - before["gossip"]["received"]) / (60 * options.minutes)
+        least = 0.95 * options.rate
+        return [
+            Row("% of a core, wake-ups a second", f"{cpu:.1f}, {woken:.0f}"),
+            Row("RSS peak, MiB", f"{max(rss):.1f}", "<= 75", max(rss) <= 75),
+            Row("growth, MiB/h", f"{grown:.2f} over {options.minutes:g} min", "<= 1", grown <= 1),
+            Row("messages heard a second", f"{heard:.0f}", f">= {least:.0f}", heard >= least),
+        ]
 
 
 def main() -> None:
@@ -222,7 +228,9 @@ def main() -> None:
     if options.crowd:
         anyio.run(crowd, options.peers, options.topics, backend_options={"use_uvloop": True})
     else:
-        anyio.run(measure, options)
+        rows = anyio.run(measure, options)
+        print(*rows, sep="\n")
+        sys.exit(any(row.fails for row in rows))
 
 
 if __name__ == "__main__":
