@@ -17,6 +17,7 @@ from kits.calls import calls_of
 from kits.quic_net import QuicNet, buffered
 from kits.quic_packets import client_initial, crypto, sealed
 from kukuri_sidecar.errors import LimitReached
+from kukuri_sidecar.proto.patience import Fixed
 from kukuri_sidecar.proto.quic import rpk
 from kukuri_sidecar.proto.quic.bounded import MAX_CRYPTO_BYTES, MAX_CRYPTO_RANGES, MAX_RANGES, MAX_SIZES
 from kukuri_sidecar.proto.quic.events import (
@@ -269,7 +270,7 @@ def test_holes_in_the_handshake_are_counted(holes: int, survives: bool) -> None:
 def test_a_handshake_may_take_as_long_as_configured() -> None:
     """aioquic alone gives up after 10 s."""
     net = QuicNet()
-    server = net.host(2, limits=QuicLimits(handshake_deadline_s=20))
+    server = net.host(2, limits=QuicLimits(handshake_deadline_s=Fixed(20)))
     server.core.receive([(client_initial(crypto(0, b"\1")), client_address())], net.now)
     server.pump()
     net.run(19.9)

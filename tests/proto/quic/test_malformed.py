@@ -107,7 +107,7 @@ def test_any_hello_never_raises(message: bytes, has_length: bool) -> None:
         message = b"\x01" + len(message).to_bytes(3, "big") + message
     server.core.receive([(client_initial(crypto(0, message)), STRANGER)], net.now)
     server.pump()
-    net.run(11)
+    net.run(31)
     assert not server.of(Established)
     assert not server.core.connections
     assert server.core.counters.library_errors == 0

@@ -20,6 +20,9 @@ def test_a_connection_in_any_phase_ends_when_its_timers_are_overdue(awake_s: flo
     net.now += slept_s
     for host in (client, server):
         host.step()
+        if host.core.half_open and slept_s < 30:  # An inbound handshake has that long.
+            net.now += 30 - slept_s
+            host.step()
         assert not host.core.connections
         assert host.core.deadline() == inf
     assert len(client.of(Closed) + client.of(DialFailed)) == 1
