@@ -212,7 +212,7 @@ class Departures:
         await self._waits_until_shown(device, room)
         if await self._tries_to_leave(device, room, gone=gone):
             return
-        # The other side of a private file confirms it only to the person that it knows, who was removed.
+        # The other side of a private file confirms it only to a device that the removed person has had.
         persons = {*room.ids.values(), *room.former_ids.values()}
         has_orphan = any(room.tickets.get(text) and {*ids} - persons for text, ids in room.parties.items())
         dry = await device.call("topic.leave", topic_id=room.id, dry_run=True)

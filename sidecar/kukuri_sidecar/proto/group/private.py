@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
 from kukuri_sidecar.errors import UnknownMember
@@ -65,20 +65,21 @@ def seal_for(
 
 
 def own_persons(group: Group) -> tuple[bytes, ...]:
-    """Return the persons whose conversations this device shows, its present one first.
+    """Return the persons whose conversations this device shows, its present one first."""
+    keys = (one.endpoint_id for one in (*reversed(group.keyring.former), group.device))
+    return persons_of(group, keys, group.own)
+
+
+def persons_of(group: Group, keys: Iterable[bytes], present: Grant | None) -> tuple[bytes, ...]:
+    """Return the persons whose conversations a device with these keys shows, its present one first.
 
     Whoever returns by an invitation is the same human under a new id. A link or a recovery key names a
     person, so the other persons that the device has been before it are somebody else, unless one
     account has both.
     """
-    grants = [
-        grant
-        for device in (*reversed(group.keyring.former), group.device)
-        for grant in group.log.devices_with(device.endpoint_id)
-        if grant.kind == "device"
-    ]
+    grants = [grant for key in keys for grant in group.log.devices_with(key) if grant.kind == "device"]
     persons: list[bytes] = []
-    for grant in sorted(grants, key=lambda one: one is group.own):
+    for grant in sorted(grants, key=lambda one: one is present):
         if is_first_device(grant) or (
             persons and _homes(group, persons[-1]) & _homes(group, grant.person.key)
         ):

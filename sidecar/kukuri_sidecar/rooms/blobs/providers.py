@@ -99,9 +99,10 @@ class Providers:
         """Asking any other member for a private file would show who has received it."""
         if not (self._lock and self.topic):
             return True
-        person_of = self.topic.access.person_of
-        people = self._lock.person, person_of(self._peers.own_id), self._author and person_of(self._author)
-        return (person := person_of(peer)) is not None and person in people
+        access = self.topic.access
+        author = self._author and access.person_of(self._author)
+        people = {self._lock.person, access.person_of(self._peers.own_id), author}
+        return not people.isdisjoint(access.persons_of(peer))
 
     def _may_dial(self, peer: EndpointId) -> bool:
         return peer in self._chosen or not self._peers.absences.is_paused(peer)

@@ -54,11 +54,11 @@ def parties_of(room: Tracker, blob_hash: BlobHash, positions: Sequence[bytes]) -
 
 def is_party(access: TopicAccess, parties: frozenset[bytes] | None, device: EndpointId) -> bool:
     """Return whether a device may hear of a file."""
-    return parties is None or access.person_of(device) in parties
+    return parties is None or not parties.isdisjoint(access.persons_of(device))
 
 
 def has_lost_receiver(access: TopicAccess, parties: frozenset[bytes] | None) -> bool:
     """Return whether the other people of a private file have all gone from the group."""
-    others = parties.difference(access.own_persons) if parties else ()
+    others = (parties or frozenset()).difference(access.own_persons)
     devices = (EndpointId(device) for one in others for device in access.devices_of(one))
-    return bool(others) and all(map(access.has_gone, devices))
+    return bool(others) and all(access.has_gone(one) or not is_party(access, others, one) for one in devices)
