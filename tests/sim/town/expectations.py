@@ -36,6 +36,7 @@ class Room:
     barred: dict = field(default_factory=lambda: defaultdict(set))  # what each device must never show
     tickets: dict = field(default_factory=dict)  # by the file's text
     parties: dict = field(default_factory=dict)  # the ids of a private file's two people, by its text
+    own_files: set = field(default_factory=set)  # the hashes of the private files that one has sent oneself
     files: dict = field(default_factory=lambda: defaultdict(set))  # the texts of those that each device holds
     message_ids: dict = field(default_factory=dict)  # by the message's text
     retracted: set = field(default_factory=set)  # the messages that no device may go on showing

@@ -474,6 +474,8 @@ class Life(Mishaps, Departures, Defaults):
             room.tickets[text] = file["ticket"]
             room.files[device].add(text)
             room.new_files[text] = device
+            if any(device in one.devices and room.ids[one] == options.get("for_person") for one in room.ids):
+                room.own_files.add(file["hash"])
         for other in (*self._outsiders, *self.ada.devices, *self.ben.devices):
             if other not in room.devices:
                 room.barred[other].add(text)

@@ -156,7 +156,13 @@ class Mishaps:
             await self._asks(device, room)
 
     async def _waits_until_sent(self, device, room, is_checked=True):
-        if not await self._asks(device, room, PATIENCE_MS, is_checked):
+        if await self._asks(device, room, PATIENCE_MS, is_checked):
+            return
+        # A friend may not hold a private file that somebody has sent to herself.
+        unsent = (await device.call("topic.sync", topic_id=room.id, timeout_ms=0)).get("unsent_files", ())
+        own = (one for person in self.people if device in person.devices for one in person.devices)
+        has_other = any(one.is_online for one in own if one is not device)
+        if has_other or not unsent or {one["hash"] for one in unsent} - room.own_files:
             raise Broken(f"{device.name} has unsent changes in {room.name}, although a neighbour has room")
 
     async def _asks(self, device, room, wait_ms=0, is_checked=True):
