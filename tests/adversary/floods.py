@@ -40,11 +40,12 @@ class Forger:
         self.socket.bind(("0.0.0.0", 0))
         self.sent = 0
 
-    def send(self, data: bytes) -> None:
-        """Send with a random source address."""
+    def send(self, *datagrams: bytes) -> None:
+        """Send them all from one random source address."""
         info = struct.pack("=i4s4x", 0, socket.inet_aton(self.target.crowd(RNG.randrange(SOURCES))))
-        self.socket.sendmsg([data], [(socket.IPPROTO_IP, IP_PKTINFO, info)], 0, self.target.address)
-        self.sent += 1
+        for data in datagrams:
+            self.socket.sendmsg([data], [(socket.IPPROTO_IP, IP_PKTINFO, info)], 0, self.target.address)
+        self.sent += len(datagrams)
 
 
 def paced(per_s: float, seconds: float) -> Iterator[int]:
@@ -69,15 +70,17 @@ def hello(target: Target) -> tuple[bytes, bytes]:
 
 
 def initials(target: Target, seconds: float) -> dict[str, float | str]:
-    """4,000 Initial packets a second, each from another address, each starting a handshake."""
+    """4,000 Initial packets a second. Each two come from another address, and start a handshake."""
     message, source_cid = hello(target)
-    flights = []
-    for _ in range(4_000):
+    half = len(message) // 2
+    frames, flights = (crypto(0, message[:half]), crypto(half, message[half:])), []
+    for _ in range(2_000):
         cid = RNG.randbytes(8)
-        flights.append(initial(crypto(0, message), key_cid=cid, target_cid=cid, source_cid=source_cid))
+        ids = {"key_cid": cid, "target_cid": cid, "source_cid": source_cid}
+        flights.append([initial(one, number=number, **ids) for number, one in enumerate(frames)])
     forger = Forger(target)
-    for number in paced(4_000, seconds):
-        forger.send(flights[number % len(flights)])
+    for number in paced(2_000, seconds):
+        forger.send(*flights[number % len(flights)])
     return shown(packets_per_s=round(forger.sent / seconds))
 
 

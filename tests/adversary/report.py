@@ -86,8 +86,8 @@ def keeps_neighbors(outcome: Outcome) -> str:
 
 
 def spares_the_bystander(outcome: Outcome) -> str:
-    """Allow ten handshakes a minute, of at most 8 packets each, to an address that unknown peers announce."""
-    most = 10 * 8
+    """Allow ten handshakes a minute to an address that unknown peers announce."""
+    most = 10 * 8 * 2  # Each sends its hello of two packets at most 8 times.
     return f"{outcome.bystander_packets} packets to the bystander" if outcome.bystander_packets > most else ""
 
 
