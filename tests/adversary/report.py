@@ -67,6 +67,7 @@ class Row:
     conditions: Conditions = PLAIN
     by_strangers: bool = False  # the attackers are not admitted: amplification is measured
     has_room: bool = True  # for new peers
+    releases_memory: bool = True
     on_rust: bool = True
 
 
@@ -155,12 +156,20 @@ ROWS = (
     Row("lengths", "lengths", (grows_by(8),)),
     Row("announcements", "announcements", (grows_by(20),)),
     Row("bombs", "bombs", (grows_by(8),), BOTH),
-    Row("mute host", "shouts", (leaves_in_time,), Conditions(is_mute=True), on_rust=False),
+    Row(
+        *("mute host", "shouts", (leaves_in_time,), Conditions(is_mute=True)),
+        releases_memory=False,  # Its queue stays full.
+        on_rust=False,
+    ),
     Row("multicasts", "multicasts", (grows_by(8),), ON_A_LINK),
     Row("repeats", "repeats"),
     Row("false history", "histories", (rejects_lies, grows_by(8)), WITH_HISTORY, on_rust=False),
     Row("shouts", "shouts", (slows_nobody,), Conditions(limits=CHAT, company="talks")),
-    Row("shouts at 1,000/s", "shouts", on_rust=False),  # the default rate limit saturates this machine
+    Row(
+        *("shouts at 1,000/s", "shouts", (grows_by(16),)),
+        releases_memory=False,  # Python keeps each arena of 1 MiB in which one object still lives.
+        on_rust=False,  # The default rate limit saturates this machine.
+    ),
 )
 
 
@@ -173,7 +182,7 @@ def problems(row: Row, outcome: Outcome) -> list[str]:
         found.append(f"{outcome.lost} honest deliveries missing")
     if outcome.rss_peak_mib > MAX_RSS_MIB:
         found.append(f"RSS {outcome.rss_peak_mib:.0f} MiB")
-    if outcome.back_after_s is None and not row.conditions.is_mute:  # a mute victim's queue stays full
+    if outcome.back_after_s is None and row.releases_memory:
         found.append(f"memory not back after {BACK_WITHIN_S:.0f} s")
     if outcome.slowest and outcome.answer_p999_ms > MAX_ANSWER_MS:
         found.append(f"answers after {outcome.answer_p999_ms:.0f} ms ({outcome.slowest.cause})")
