@@ -1,5 +1,6 @@
 """Refusing and favouring an author of public topics, as a host sees it."""
 
+import errno
 import json
 import sqlite3
 from contextlib import closing
@@ -13,7 +14,10 @@ from e2e.hosts import meet, new_topic, peer_info, refused, until
 from e2e.kept_files import listed, share
 from kits.public_kit import FOREVER, TOPIC, author, count, posts, put_history
 from kukuri_sidecar.node.peers.authors import MAX_REFUSED
+from kukuri_sidecar.node.storage.sqlite_file import SqliteFile
 from peers.sidecar import RpcError, node, sidecar
+from sim.town import host as town_host
+from sim.town.town import in_town
 
 pytestmark = pytest.mark.anyio
 PEST, HONEST = author(1), author(2)
@@ -213,6 +217,20 @@ async def test_an_erasure_that_the_disk_holds_up_is_reported_and_finished_later(
             assert ((await peer_info(ada, PEST))["refused"], len(await groups.texts(ada, TOPIC))) == (True, 2)
             file.rollback()
             await until(is_erased, "the erasure")
+
+
+@in_town
+async def test_a_refusal_fails_while_the_erased_posts_are_still_on_the_disk(town, monkeypatch):
+    def fail(_):
+        raise OSError(errno.EIO, "Input/output error")
+
+    put_history(folder := town.new_folder(), posts(1, 3))
+    async with town_host.node(town, data_dir=folder) as ada:
+        await ada.join(TOPIC, **FOREVER)
+        await anyio.sleep(5)
+        with monkeypatch.context() as patch:
+            patch.setattr(SqliteFile, "checkpoint", fail)
+            await refused(ada, "storage_error", "peer.set", endpoint_id=PEST, refused=True)
 
 
 @pytest.mark.virtual

@@ -127,14 +127,23 @@ def test_a_new_neighbour_or_a_waiting_host_ends_the_pause(event):
     assert not room.unsent
 
 
-def test_naming_a_refused_file_again_asks_nothing():
+@pytest.mark.parametrize("keeper", [None, KEEPER], ids=["unsent", "kept"])
+def test_naming_a_refused_file_again_asks_nothing(keeper):
     room = Room(refuses)
-    room.put(0)
+    room.put(0, keeper=keeper)
     room.run(1_000)
     room.asked.clear()
-    room.put(0)
+    room.put(0, keeper=keeper)
     room.run(1)
     assert not room.asked
+
+
+def test_a_file_is_unsent_again_if_its_holder_has_dropped_it():
+    room = Room(refuses)
+    room.put(0, is_for_leave=True, member=BEN)
+    assert not room.unsent
+    room.run(1)
+    assert (room.unsent, room.receipts) == ({0}, {(0, BEN): False})
 
 
 def test_whenever_all_is_called_sent_a_keeper_that_drops_its_oldest_has_everything(rng):

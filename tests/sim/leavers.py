@@ -16,10 +16,10 @@ async def restart(device):
     await sleep(10)
 
 
-async def restart_without_the_topic(device):
+async def restart_without_the_topic(device, *, remember=False):
     """A group is always remembered, so a lower limit has to crowd it out."""
     laptop = device.laptop
-    await device.call("topic.join", remember=False)
+    await device.call("topic.join", remember=remember)
     other = (await laptop.call("topic.join", topic="other", remember=True))["topic_id"]
     laptop.config = {**laptop.config, "limits": {"topics": 1}}
     await restart(device)

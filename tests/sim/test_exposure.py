@@ -3,6 +3,7 @@
 from asyncio import gather, sleep
 from collections import Counter
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
@@ -223,11 +224,26 @@ async def test_a_direct_connection_of_a_stranger_does_not_follow_into_the_next_n
     ada, eve = await gather(start(town, {}, router="open"), start(town, {}))
     await sleep(20)
     await eve.call("peer.connect", peer=(await ada.call("node.ticket", include="direct"))["ticket"])
+    await sleep(1)
+    connection = ada.sidecar.node.peers.connection(eve.sidecar.node.endpoint_id)
     await sleep(60)
     assert await is_direct(ada, eve)
+    assert not connection.is_closed
     ada.move()
     await pester(eve, ada)
     assert sent(ada, eve) == 0
+
+
+@in_town
+async def test_whoever_has_fetched_a_public_file_is_a_stranger_again_once_disconnected(town):
+    ada, eve = await laptops(town, 2)
+    await sleep(10)
+    await eve.call("blob.get", ticket=(await ada.call("blob.add", data_b64="AAAA"))["ticket"])
+    may_see = partial(ada.sidecar.node.peers.exposure.may_see, eve.sidecar.node.endpoint_id)
+    assert may_see()
+    await eve.quit()
+    await sleep(300)
+    assert not may_see()
 
 
 @in_town

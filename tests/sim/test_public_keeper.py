@@ -5,6 +5,7 @@ from asyncio import sleep
 import pytest
 
 from e2e import groups
+from e2e.kept_files import share
 from kits.public_kit import FOREVER, author, count, posts, put_history
 from kukuri_sidecar.node.peers.authors import MAX_REFUSED
 from kukuri_sidecar.node.topics.traces import Trace
@@ -75,6 +76,19 @@ async def test_an_invitation_beside_the_name_sets_the_size_of_messages(town):
         line = await groups.invite(ada, TOPIC, role="keeper")
         async with keeper(town, town.new_folder(), line, topics=[NAME]) as served:
             assert (served.topic_ids, served.said) == ([TOPIC], "")
+
+
+@in_town
+async def test_a_file_that_the_full_keeper_has_dropped_is_unsent_again(town):
+    folder, files, unsent = town.new_folder(), [], []
+    async with keeper(town, folder, topics=[NAME], files_bytes=70_000) as served, node(town) as ada:
+        await ada.join(TOPIC, served.address, **ROOM)
+        for _ in range(3):
+            files.append(await share(ada, TOPIC, town.rng.randbytes(30_000)))
+            await sleep(30)
+            result = await ada.call("topic.sync", topic_id=TOPIC, timeout_ms=0)
+            unsent.append([one["hash"] for one in result["unsent_files"]])
+    assert unsent == [[], [], [files[0]["hash"]]]
 
 
 @in_town

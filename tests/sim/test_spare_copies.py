@@ -5,9 +5,12 @@ from asyncio import sleep
 import pytest
 
 from kits.account_kit import start_with_own_key
+from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.rooms.room_files import spares
-from sim.family import founder
+from kukuri_sidecar.rooms.room_files.constants import INDEX_FILE
+from kukuri_sidecar.rooms.room_files.mentions import Mentions
+from sim.family import founder, start
 from sim.leavers import restart
 from sim.safe_files import (
     add,
@@ -106,6 +109,45 @@ async def test_its_authors_retraction_deletes_it(town, is_away):
     await announce(ada, file)
     assert await is_sent(ada)
     assert await sizes(ben) == (file["size"], 0)
+
+
+@in_town
+async def test_a_retraction_deletes_none_while_the_rooms_state_is_not_open(town):
+    ada, ben = await start(town), await start(town)
+    room = {"topic": "square", "history": {"forever": True}, **town.new_room()}
+    ada.topic_id = await ada.laptop.join(**room, state={})
+    ben.topic_id = await ben.laptop.join(**room, state={}, bootstrap=[ada.laptop.id], remember=False)
+    await sleep(30)
+    file = await share(ada)
+    await put(ada, "logo", file)
+    assert await is_sent(ada)
+    await away(ben)
+    for path in ben.laptop._profile.glob(f"{INDEX_FILE}*"):
+        path.unlink()
+    await back(ben)
+    await ben.laptop.join(**room, state=None, bootstrap=[ada.laptop.id])
+    await sleep(30)
+    await ada.call("topic.retract", message_id=file["id"])
+    await sleep(30)
+    assert await sizes(ben) == (file["size"], 0)
+
+
+@in_town
+async def test_a_failing_index_is_asked_again_after_a_pause(town, monkeypatch):
+    ada, ben, file = await with_spare(town)
+    causes, failures = Mentions.causes, []
+
+    def failing(self, hashes):
+        if len(failures) < 3:
+            failures.append(town.now)
+            raise StorageError("the disk fails", operation="read")
+        return causes(self, hashes)
+
+    monkeypatch.setattr(Mentions, "causes", failing)
+    await ada.call("topic.retract", message_id=file["id"])
+    await sleep(60)
+    assert failures[2] - failures[0] > 2
+    assert await sizes(ben) == (0, 0)
 
 
 @pytest.mark.parametrize("cause", ["admin", "replaced"])

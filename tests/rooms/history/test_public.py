@@ -130,6 +130,20 @@ def test_a_restart_makes_no_flood_permanent_and_a_new_period_only_an_allowance()
     assert permanent(write(store, FLOODER, 20, first=421)) == {FLOODER: 180}
 
 
+def test_a_higher_limit_makes_its_first_quarter_permanent_in_steps(monkeypatch):
+    monkeypatch.setattr(public_retention, "STEP_ROWS", 50)
+    store = write(public(), FLOODER, 640)
+    store = public(HistoryLimits.forever(2 * LIMITS.forever_bytes), store.database)
+    assert permanent(store) == {FLOODER: 330}, "320 are open to all, and 10 are left of the allowance"
+
+
+def test_what_is_below_the_floor_is_not_even_listed_until_a_higher_limit_makes_room():
+    store, theirs = crowd(public()), write(public(LARGE), HONEST, 1_200)
+    outlines, entries = pull(store, theirs)
+    assert (outlines <= 2, entries) == (True, 0)
+    assert pull(public(LARGE, store.database), theirs)[1] == 1_200
+
+
 def test_many_keys_raise_the_floor_but_never_past_a_rolling_post():
     store = crowd(write(public(), HONEST, 30))
     assert (shares(store)[HONEST], sum(permanent(store).values())) == (30, 576)
