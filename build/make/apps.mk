@@ -16,7 +16,7 @@ APP_SOURCES := host-example/Cargo.lock $(shell find host-example/tauri* $(NOT_SO
 app: $(APP) ##* Kanoko, the example app: topics, people and what the network does, in a window
 	@$(APP)
 
-app-test: $(CAN_PLOT) $(APP) $(BOARD) ## the plugin with the real sidecar, and the app driven headless: meet, talk, reload, be killed
+app-test: $(CAN_PLOT) $(APP) $(BOARD) $(JS_TOOLS) ## the plugin with the real sidecar, and the app driven headless: meet, talk, reload, be killed
 	@build/need.sh display chromium
 	cd host-example/tauri && npm test
 	cd host-example/board && npm run build
