@@ -39,11 +39,13 @@ async def back_up(town, device):
     return path
 
 
-async def restored(town, device, path=None):
+async def restored(town, device, path=None, *, has_state=True):
     path, laptop = path or await back_up(town, device), device.laptop
     await laptop.kill()
     laptop.wipe()
     restore(path, laptop._profile, None, lambda *_: None, new_device=True)
+    for file in () if has_state else laptop._profile.glob("state-*"):
+        file.unlink()
     await start_with_own_key(laptop)
 
 
@@ -123,7 +125,7 @@ async def test_what_the_old_device_wrote_after_the_backup_counts_once_it_is_fetc
     ben, path = await guest(town, ada), await back_up(town, ada)
     await WRITES[what](ada)
     assert not await unsent(ada, 5_000)
-    await restored(town, ada, path)
+    await restored(town, ada, path, has_state=False)  # That file would name its own writers.
     await sleep(10)
     await ben.laptop.quit()
     await rotated(town, ada)

@@ -10,6 +10,7 @@ from e2e.hosts import join
 from e2e.kept_files import add, cached, fetch, kept, naming
 from kits.enrolment_kit import app, findings, gets, open_keeper
 from kits.freed_files import SMALL, keeps_only, picture
+from kukuri_sidecar.rooms.room_files.constants import INDEX_FILE
 from sim.family import count, founder, guest, send, switch
 from sim.town.host import node
 from sim.town.town import in_town
@@ -191,7 +192,8 @@ async def test_no_file_is_deleted_and_a_mirror_fetches_what_it_has_skipped(town)
 
 @in_town
 async def test_a_hidden_key_keeps_its_file_from_being_freed(town):
-    async with node(town, config=SMALL) as ada, node(town) as sam:
+    disk = town.new_folder()
+    async with node(town, config=SMALL, data_dir=disk) as ada, node(town) as sam:
         await bring(ada, topic := await create(ada), sam)
         person = (await sam.call("group.members", topic_id=topic))["person"]
         avatar, logo = await set_file(sam, topic, f"~{person}/avatar"), await set_file(sam, topic, "logo")
@@ -200,6 +202,8 @@ async def test_a_hidden_key_keeps_its_file_from_being_freed(town):
         for file in (avatar, logo):
             await fetch(ada, topic, file)
         await ada.call("group.remove", topic_id=topic, endpoint_id=person, hide_messages=True)
+    (disk / INDEX_FILE).unlink()  # So the key is read while it is hidden.
+    async with node(town, config=SMALL, data_dir=disk) as ada:
         await join(ada, topic_id=topic, free_files=True)
         await sleep(30)
         for key in ("logo", "copy"):

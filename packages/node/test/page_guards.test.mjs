@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { resolveObjectURL } from "node:buffer";
 import { EventEmitter } from "node:events";
-import { mkdtemp, readFile, realpath, rm, stat, writeFile } from "node:fs/promises";
+import { mkdtempSync, realpathSync } from "node:fs";
+import { readFile, rm, stat, writeFile } from "node:fs/promises";
 import { get } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -74,7 +75,7 @@ test("the bridge needs both the page's origin and its token", LIMIT, async (t) =
 
 /** What Vite sees of its own page, and equally of a friend's through a tunnel. */
 const REQUEST = { socket: { localPort: 5173, remoteAddress: "127.0.0.1" }, headers: { host: "localhost:5173", origin: OURS } };
-const home = await realpath(await mkdtemp(join(tmpdir(), "guards-")));
+const home = realpathSync(mkdtempSync(join(tmpdir(), "guards-"))); // During an await, `after` can run before the later tests.
 const keyFile = join(home, "kukuri-sidecar-vite", "key");
 after(() => rm(home, { recursive: true }));
 
