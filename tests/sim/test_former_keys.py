@@ -118,14 +118,14 @@ async def test_a_member_takes_the_writes_of_a_former_key(town):
     assert (await count(ben), len((await ben.call("state.list"))["entries"])) == (1, 1)
 
 
-@pytest.mark.parametrize("what", WRITES)
+@pytest.mark.parametrize(("what", "has_state"), [("message", True), ("value", True), ("value", False)])
 @in_town
-async def test_what_the_old_device_wrote_after_the_backup_counts_once_it_is_fetched(town, what):
+async def test_what_the_old_device_wrote_after_the_backup_counts_once_it_is_fetched(town, what, has_state):
     ada = await founder(town)
     ben, path = await guest(town, ada), await back_up(town, ada)
     await WRITES[what](ada)
     assert not await unsent(ada, 5_000)
-    await restored(town, ada, path, has_state=False)  # That file would name its own writers.
+    await restored(town, ada, path, has_state=has_state)  # The state's file names its own writers.
     await sleep(10)
     await ben.laptop.quit()
     await rotated(town, ada)
