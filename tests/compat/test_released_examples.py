@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reaso
 
 # The examples that must fail, each with words of its error, which its step in CHANGELOG.md must quote too.
 EXCEPTIONS: dict[tuple[str, str], str] = {
-    ("generated-types", "test_the_guides_command_generates_types"): "Error: Internal error: .",
+    ("generated-types", "test_the_guides_command_generates_types"): "use openrpc.json instead",
 }
 
 FROM_THE_RELEASE = (
