@@ -124,7 +124,8 @@ def test_commands_that_run_python_of_the_tests_set_up_their_tools() -> None:
 
 @pytest.mark.parametrize("goal", ["demo", "chat", "board", "plugin-test", "app-test", "sendme", "dumbpipe"])
 def test_the_paths_of_the_clone_and_the_home_stay_one_word(clone: Path, goal: str) -> None:
-    (clone / "host-example").symlink_to(ROOT / "host-example")
+    for name in ("host-example", "packages"):
+        (clone / name).symlink_to(ROOT / name)
     words = shlex.split(make(clone, "--dry-run", goal), comments=True)
     paths = [word for word in words if str(clone.parent) in word]
     assert paths
