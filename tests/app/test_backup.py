@@ -15,7 +15,7 @@ from app.test_groups import NAME, create, photograph
 from app.test_kanoko import invitation_of, say
 from app.webdriver import Window
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
 def open_settings(one: Window) -> None:

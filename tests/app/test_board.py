@@ -8,7 +8,7 @@ from app.kanoko import APP, window
 from app.photographs import night_train
 from app.test_groups import photograph
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def test_a_card_keeps_its_picture_through_a_reload(

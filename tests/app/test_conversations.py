@@ -11,7 +11,7 @@ from app.test_groups import create, open_members, photograph
 from app.test_kanoko import invitation_of, say
 from app.webdriver import Window
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
 def in_view(one: Window, selector: str) -> str:

@@ -15,7 +15,7 @@ from app.photographs import choose, night_train
 from app.test_kanoko import invitation_of, join_private, paste, say, topics_of
 from app.webdriver import Window
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 NAME = "<b>family</b>"
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from app.kanoko import PAGE, PLUGIN, code_block, sidecar_of, window
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def test_the_guides_page_carries_japanese_and_emoji(

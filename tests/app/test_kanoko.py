@@ -17,7 +17,7 @@ from app.webdriver import Window
 from inputs.test_pasted_peers import PEER_FORMS
 from kits.room_secrets import OTHER_PASSWORD, PASSWORD
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 TOPIC = "allotment gardens"
 
 

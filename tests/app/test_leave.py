@@ -8,7 +8,7 @@ import pytest
 from peers.launcher import BINARY
 from peers.sidecar import ROOT
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def run(script: str) -> None:

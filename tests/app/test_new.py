@@ -10,7 +10,7 @@ import pytest
 from app.kanoko import ROOT, SIDECAR, TARGET, window
 from app.webdriver import Window
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 PICTURE = ROOT / "templates/tauri/src-tauri/icons/128x128.png"
 

@@ -10,7 +10,7 @@ from kukuri_client import Kukuri
 from app.kanoko import PAGE, SIDECAR, invoke, window
 from kits.room_secrets import PASSWORD
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def test_large_files_travel_both_ways_and_a_wait_is_cancelled(

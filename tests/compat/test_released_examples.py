@@ -20,7 +20,7 @@ from kukuri_sidecar.wire.secret_checks import PLACEHOLDER
 from peers import released
 from peers.sidecar import ROOT
 
-pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh")]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs sh")
 
 # The examples that must fail, each with words of its error, which its step in CHANGELOG.md must quote too.
 EXCEPTIONS: dict[tuple[str, str], str] = {

@@ -9,7 +9,7 @@ from e2e.hosts import new_topic, until
 from kukuri_sidecar.node.peers.earlier_callers import ASKED_AT_ONCE
 from peers.sidecar import node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e, pytest.mark.virtual]
+pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
 
 def questions(host):

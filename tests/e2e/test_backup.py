@@ -11,7 +11,7 @@ from e2e import groups
 from e2e.kept_files import PICTURE, fetch, kept, share
 from peers.sidecar import ROOT, RpcError, command, named, node, sidecar
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 WRITES_PER_S = 200
 

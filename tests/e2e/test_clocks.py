@@ -15,7 +15,7 @@ from peers.dht_server import dht_server
 from peers.record_server import record_server
 from peers.sidecar import Json, Sidecar, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 HOURS_S = 3 * 3600
 END_OF_TIME_S = 1e13  # A record signed this far ahead gets the highest possible timestamp.

@@ -14,7 +14,7 @@ from e2e.hosts import ended, meet, new_topic, until
 from kits.terminal_kit import ALONE
 from peers.sidecar import ROOT, Json, Sidecar, command, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 
 def copy_of(profile: Path) -> str:

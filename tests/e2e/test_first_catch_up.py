@@ -6,7 +6,7 @@ from e2e.groups import create, invite
 from e2e.hosts import refused
 from peers.sidecar import node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 
 async def test_a_newcomer_whose_inviter_is_away_reads_only_with_partial():

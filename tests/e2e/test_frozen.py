@@ -20,7 +20,7 @@ from peers.sidecar import LOOPBACK, ROOT, command
 from peers.talk import talk
 from rpc.process import Host
 
-pytestmark = [pytest.mark.e2e, pytest.mark.real_start]
+pytestmark = pytest.mark.real_start
 
 SCHEMA = ROOT / "rpc-schema"
 # Tools of this repository, and what left_out.py names.

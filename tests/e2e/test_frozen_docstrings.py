@@ -12,7 +12,7 @@ import pytest
 from peers.launcher import from_source
 from peers.sidecar import ROOT, command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.real_start]
+pytestmark = pytest.mark.real_start
 
 
 @pytest.fixture(scope="module")

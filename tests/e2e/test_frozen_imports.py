@@ -11,8 +11,6 @@ import pytest
 from e2e.test_frozen import program
 from peers.sidecar import ROOT, command
 
-pytestmark = pytest.mark.e2e
-
 # These fail in the frozen program, so the sidecar must not use them.
 UNUSABLE_MODULES = ("concurrent.futures.process", "encodings.bz2_codec", "xml.dom", "xml.sax")
 UNUSABLE_FUNCTIONS = {"_test_generator", "as_uri", "find_distributions", "from_uri", "invalidate_caches"}

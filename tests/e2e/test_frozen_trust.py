@@ -13,7 +13,7 @@ from kits.needs import require
 from peers.sidecar import RpcError, command, sidecar
 
 pytestmark = [
-    *(pytest.mark.anyio, pytest.mark.e2e, pytest.mark.real_start),
+    *(pytest.mark.anyio, pytest.mark.real_start),
     pytest.mark.skipif(sys.platform != "linux", reason="it changes a library of Linux"),
 ]
 

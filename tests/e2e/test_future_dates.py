@@ -11,7 +11,7 @@ from e2e.hosts import new_topic
 from e2e.signed_calls import node_ahead
 from peers.sidecar import node, sidecar
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 KEEP = {"mode": "signed", "history": {"forever": True}}
 
 

@@ -13,7 +13,7 @@ from e2e.test_topic_history import KEEP, files, kept
 from peers.record_server import record_server
 from peers.sidecar import Json, Sidecar, node, sidecar
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 TOPIC = "11" * 32
 SAID = [b"%d" % number for number in range(21)]

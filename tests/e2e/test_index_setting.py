@@ -5,7 +5,7 @@ import pytest
 from e2e import groups
 from peers.sidecar import named, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e, pytest.mark.long]
+pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
 
 async def indexed(host):

@@ -48,9 +48,7 @@ async def end(host: Sidecar, reason: str) -> int:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "frozen", [False, pytest.param(True, marks=pytest.mark.e2e)], ids=["source", "frozen"]
-)
+@pytest.mark.parametrize("frozen", [False, True], ids=["source", "frozen"])
 @pytest.mark.alone
 @pytest.mark.real_start
 @pytest.mark.needs("proc")

@@ -11,7 +11,7 @@ from kits.freed_files import SMALL, given_up, keeps_only
 from peers.sidecar import RpcError, named, node
 from sim.devices import b64
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 VALUES = {f"rose{number}": b"red" for number in range(70)}  # More than one step of the index takes.
 

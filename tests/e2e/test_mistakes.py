@@ -17,7 +17,7 @@ from lab.net import lab, needs_lab
 from peers.serve import serving
 from peers.sidecar import LOOPBACK, ROOT, command, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 
 @pytest.fixture(scope="module")

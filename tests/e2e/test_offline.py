@@ -14,7 +14,7 @@ from peers.dht_server import dht_server
 from peers.serve import serving
 from peers.sidecar import RpcError, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 TOPIC = "ab" * 32
 ETH_P_IP = 0x0800

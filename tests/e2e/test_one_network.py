@@ -9,7 +9,7 @@ from lab.net import lab, needs_lab
 from peers.serve import serving
 from peers.sidecar import node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e, pytest.mark.net, pytest.mark.long, needs_lab]
+pytestmark = [pytest.mark.anyio, pytest.mark.net, pytest.mark.long, needs_lab]
 
 
 def only_dht(bootstrap):

@@ -6,8 +6,6 @@ from kits.cases import slow
 from peers.orphans import kill_again_and_again
 from peers.sidecar import command
 
-pytestmark = pytest.mark.e2e
-
 
 @pytest.mark.long
 @pytest.mark.parametrize("deaths", [20, *slow(100)])

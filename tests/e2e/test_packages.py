@@ -16,7 +16,7 @@ import pytest
 from kits.packed import packed
 from peers.sidecar import ROOT, command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 GONE_S = 10  # 1.5 s by contract, on a quiet machine
 

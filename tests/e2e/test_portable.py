@@ -14,7 +14,7 @@ from peers.orphans import STATES, WAYS, kill_again_and_again
 from peers.sidecar import ROOT
 from peers.talk import talk
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
 PLATFORMS = os.environ.get("PLATFORMS", "linux-64").split()
 DIST = ROOT / "dist"

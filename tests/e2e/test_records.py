@@ -9,7 +9,7 @@ import pytest
 from peers.record_server import RecordServer, record_server
 from peers.sidecar import RpcError, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from e2e.hosts import refused, until
 from kukuri_sidecar.rooms.groups import shared_key
 from peers.sidecar import named, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 
 async def stands(host, topic, standing, peer):

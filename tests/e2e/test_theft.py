@@ -7,7 +7,7 @@ from e2e.hosts import refused, until
 from e2e.test_backup import terminal
 from peers.sidecar import named, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e, pytest.mark.long]
+pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
 
 async def copy(host, folder, **options):

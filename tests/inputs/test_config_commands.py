@@ -12,7 +12,7 @@ from lab.net import needs_lab
 from peers.capture import Space, captured
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e, pytest.mark.net, needs_lab]
+pytestmark = [pytest.mark.anyio, pytest.mark.net, needs_lab]
 
 MEANT = 'config.json: enableDht: unknown field; did you mean "enable_dht"?'
 REFUSED = [

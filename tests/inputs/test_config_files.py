@@ -141,7 +141,6 @@ def test_an_extension_added_by_notepad_is_reported(profile: Profile) -> None:
     assert "config.json.txt; did you mean config.json?" in warning
 
 
-@pytest.mark.e2e
 @pytest.mark.anyio
 async def test_the_program_refuses_and_reads_the_same_files(tmp_path: Path) -> None:
     path = tmp_path / CONFIG_FILE
@@ -163,7 +162,6 @@ async def test_the_program_refuses_and_reads_the_same_files(tmp_path: Path) -> N
             assert (saved["max_peers"], saved["local"]["interfaces"]) == (8, [INTERFACE]), form
 
 
-@pytest.mark.e2e
 @pytest.mark.anyio
 async def test_a_symbolic_link_is_read_and_survives_a_write(tmp_path: Path) -> None:
     target, link = tmp_path / "dotfile.json", tmp_path / "profile" / CONFIG_FILE

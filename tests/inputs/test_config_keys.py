@@ -87,7 +87,6 @@ def test_a_misspelt_key_in_a_request_is_refused_with_the_right_name() -> None:
 
 @needs_lab
 @pytest.mark.net
-@pytest.mark.e2e
 @pytest.mark.anyio
 async def test_a_host_with_a_file_in_camel_case_is_refused_and_sends_nothing(tmp_path: Path) -> None:
     (tmp_path / "app.json").write_text(json.dumps({"enableDht": False}), "utf-16")

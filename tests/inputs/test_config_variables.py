@@ -59,7 +59,6 @@ def test_an_error_names_the_variable_and_its_value(name: str, text: str, message
     assert "secret" not in caught.value.message
 
 
-@pytest.mark.e2e
 @pytest.mark.anyio
 async def test_the_program_reads_and_refuses_variables() -> None:
     async with sidecar(env={variable_of(field).lower(): texts[-1] for field, _, texts in READ}) as host:

@@ -24,7 +24,7 @@ from peers.launcher import with_wrong_clock
 from peers.serve import serving
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, Sidecar, command, sidecar
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 Copy = Callable[[Path, Path], None]
 COMPAT = ROOT / "tests/compat/stored"

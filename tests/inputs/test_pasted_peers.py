@@ -141,7 +141,6 @@ async def pair() -> AsyncIterator[list[Sidecar]]:
         yield hosts
 
 
-@pytest.mark.e2e
 @pytest.mark.anyio
 class TestRpc:
     @every_peer_form
@@ -206,14 +205,12 @@ class TestRpc:
             assert reason in details["reason"]
 
 
-@pytest.mark.e2e
 @pytest.mark.parametrize("text", [PEER_FORMS["own line"](TICKET), FORMS["full width"](PEERS[-1])])
 @pytest.mark.long
 def test_resolve_takes_a_ticket_and_an_address(text: str) -> None:
     assert json.loads(run("resolve", text, "--json").stdout)["endpoint_id"] == NOBODY
 
 
-@pytest.mark.e2e
 @pytest.mark.long
 def test_the_command_line_says_copy_all_of_it() -> None:
     ended = run("doctor", "--peer", FORMS["several"](TICKET[:-9]))

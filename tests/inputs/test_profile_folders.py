@@ -73,7 +73,6 @@ def test_folder_names_never_change() -> None:
         assert re.fullmatch(f"{readable}-[0-9a-f]{{16}}", folder_name(name))
 
 
-@pytest.mark.e2e
 async def test_every_name_gets_a_folder_of_its_own(account: Path) -> None:
     # The profile is opened before the configuration is refused, so one process can try every name.
     config = LOOPBACK | {"max_peers": -1}
@@ -112,7 +111,6 @@ def test_a_legacy_folder_in_use_is_not_claimed(account: Path) -> None:
     assert sorted(os.listdir(account / OLD)) == ["identity.json", "lock"]
 
 
-@pytest.mark.e2e
 @pytest.mark.parametrize("origin", ["created", "loaded"], ids=["new account", "legacy profile"])
 @pytest.mark.long
 async def test_two_applications_on_one_account(account: Path, origin: str) -> None:
@@ -130,7 +128,6 @@ async def test_two_applications_on_one_account(account: Path, origin: str) -> No
             assert (answer["endpoint_id"], answer["restored_topics"]) == (before["endpoint_id"], topics)
 
 
-@pytest.mark.e2e
 async def test_a_key_alone_writes_nothing(account: Path) -> None:
     async with sidecar() as host:
         assert (await start(host, "garden", secret_key_hex="11" * 32))["identity"] == "host"
@@ -138,7 +135,6 @@ async def test_a_key_alone_writes_nothing(account: Path) -> None:
     assert not {OLD, NEW} & set(os.listdir(account))
 
 
-@pytest.mark.e2e
 async def test_a_folder_of_the_application_keeps_its_files_and_mode(tmp_path: Path) -> None:
     (tmp_path / "Cookies").write_bytes(b"theirs")
     os.chmod(tmp_path, 0o2740)
@@ -174,7 +170,6 @@ def test_a_typed_folder_must_be_empty_or_a_profile(tmp_path: Path, files: str, n
     assert (reason and reason.split("'")[1]) == named
 
 
-@pytest.mark.e2e
 @pytest.mark.parametrize(
     ("words", "cause"),
     [
@@ -212,7 +207,6 @@ def ntfs(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "--lazy", disk], check=True)
 
 
-@pytest.mark.e2e
 @pytest.mark.long
 async def test_a_profile_on_a_disk_without_modes_opens_again(ntfs: Path) -> None:
     for expected in (("created", 0), ("loaded", 1)):

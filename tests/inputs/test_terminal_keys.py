@@ -10,7 +10,6 @@ from terminal.test_chat import CHAT, TICKET
 
 termios = pytest.importorskip("termios")
 
-pytestmark = pytest.mark.e2e
 GARDEN = "\u5ead"
 LEFT = "\x02"  # This is Ctrl-B, because arrow keys do not reach the editor under Wine.
 BACKSPACE, CTRL_C, CTRL_D = "\x7f", "\x03", "\x04"

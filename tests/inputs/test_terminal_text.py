@@ -161,7 +161,6 @@ def listener() -> Iterator[Listener]:
 
 
 @pytest.mark.long
-@pytest.mark.e2e
 def test_a_bom_with_crlf_and_empty_lines_is_shown_as_written(listener: Listener) -> None:
     data = "\r\n".join(["", " ", UP, "", *AS_WRITTEN, "a\u202eb\x1bc\u2028d", ""]).encode("utf-8-sig")
     code, _, errors = run("chat", "garden", "--name", "ann", "--peer", listener.ticket, data=data)
@@ -169,7 +168,6 @@ def test_a_bom_with_crlf_and_empty_lines_is_shown_as_written(listener: Listener)
     listener.hears("ann", UP, *AS_WRITTEN, "a b c d")
 
 
-@pytest.mark.e2e
 def test_piped_lines_are_sent_up_to_the_first_that_is_not_utf8(listener: Listener) -> None:
     line = ("chat", "garden", "--name", "bob", "--peer", listener.ticket)
     code, _, errors = run(*line, data=HELLO.encode() + (b"\r\n" + HELLO_CP932) * 3)
@@ -177,7 +175,6 @@ def test_piped_lines_are_sent_up_to_the_first_that_is_not_utf8(listener: Listene
     listener.hears("bob", HELLO)
 
 
-@pytest.mark.e2e
 def test_each_line_that_is_not_sent_has_a_sentence_and_the_exit_code_is_1() -> None:
     data = b"\n".join([b"x" * (1 << 20), b"x" * 100_000, b"x" * 100_000 + b"\0"])
     code, output, errors = run("chat", "garden", "--json", data=data)
@@ -186,14 +183,12 @@ def test_each_line_that_is_not_sent_has_a_sentence_and_the_exit_code_is_1() -> N
     assert all(json.loads(line)["type"] for line in output.splitlines())
 
 
-@pytest.mark.e2e
 @pytest.mark.long
 def test_30_s_without_anybody_end_with_a_sentence() -> None:
     code, _, errors = run("chat", "garden", data=b"hello\nanybody?\n")
     assert (code, errors) == (1, [f"2 lines were not delivered: {NOBODY}"])
 
 
-@pytest.mark.e2e
 @pytest.mark.parametrize(
     "words", ["chat", "doctor --topic", "chat x --name", "chat x --peer", "chat x --data-dir"]
 )
@@ -204,7 +199,6 @@ def test_an_argument_of_raw_bytes_is_refused_in_one_line(words: str, tmp_path: P
     assert "is not UTF-8" in error
 
 
-@pytest.mark.e2e
 def test_blank_arguments_are_refused() -> None:
     assert run("chat", "\u3000") == (2, "", ["kukuri-sidecar chat: the topic name is blank"])
     assert run("chat", "x", "--data-dir=") == (
@@ -214,7 +208,6 @@ def test_blank_arguments_are_refused() -> None:
     )
 
 
-@pytest.mark.e2e
 @pytest.mark.long
 def test_a_topic_name_is_tidied_unless_exact() -> None:
     typed, tidy = "cafe\u0301\u3000", "caf\xe9"

@@ -93,7 +93,6 @@ def test_the_folding_of_every_code_point_is_pinned() -> None:
     assert blake3(fold_name(text).encode()).hexdigest(16) == "10d9a1e4623e5bd3ef6b6f60f8e86cbd"
 
 
-@pytest.mark.e2e
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 class TestRpc:

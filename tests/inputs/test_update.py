@@ -8,7 +8,7 @@ import pytest
 
 from peers.sidecar import ROOT, command, node, sidecar
 
-pytestmark = [pytest.mark.e2e, pytest.mark.anyio]
+pytestmark = pytest.mark.anyio
 
 TOPIC = "07" * 32
 WINE = ROOT / "tests/windows/kukuri-sidecar"

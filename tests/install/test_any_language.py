@@ -220,7 +220,6 @@ def test_the_guides_header() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.e2e
 def test_the_real_validator_accepts_the_document() -> None:
     script = """
         const { validateOpenRPCDocument, parseOpenRPCDocument } = require("@open-rpc/schema-utils-js");
@@ -233,7 +232,6 @@ def test_the_real_validator_accepts_the_document() -> None:
     assert json.loads(said) == [True, len(json.loads(path.read_bytes())["methods"])]
 
 
-@pytest.mark.e2e
 @pytest.mark.slow
 def test_the_guides_command_generates_types(tmp_path: Path) -> None:
     """It installs 180 MB. Run it with `pytest -m slow tests/install/test_any_language.py`."""

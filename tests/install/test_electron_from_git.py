@@ -13,7 +13,7 @@ from install.projects import TOOLS, EmptyProject
 from peers.launcher import BINARY
 from peers.sidecar import ROOT
 
-pytestmark = [pytest.mark.e2e, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 APP = """const { findSidecar, Sidecar } = require("kukuri-sidecar");
 const sidecar = Sidecar.spawn();

@@ -21,8 +21,6 @@ from kukuri_sidecar import __version__
 from peers.launcher import BINARY
 from peers.sidecar import ROOT
 
-pytestmark = pytest.mark.e2e
-
 WAYS = ways()
 TERMINAL_APP = ROOT / "docs/guides/terminal-app.md"
 VERSION = f"kukuri-sidecar {__version__}\n"

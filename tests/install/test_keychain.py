@@ -19,7 +19,6 @@ from install.projects import INSTALLERS
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = [
-    pytest.mark.e2e,
     pytest.mark.long,
     pytest.mark.skipif(sys.platform != "linux", reason="the Secret Service is for Linux"),
     pytest.mark.needs("dbus-daemon", "dbus-send", "gnome-keyring-daemon"),

@@ -16,7 +16,7 @@ from kits.pidfd import pidfd_open
 from peers.launcher import BINARY
 from peers.sidecar import DEADLINE_S, ROOT
 
-pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh and signals")]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs sh and signals")
 
 
 def make_project(folder: Path, template: str) -> EmptyProject:

@@ -18,7 +18,7 @@ from peers import released
 from peers.launcher import BINARY
 from peers.sidecar import ROOT
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 FOLDERS = {"react": "Ada's chat 庭", "tauri": "2 windows", "node": 'a "$5" list #2', "python": "C# list"}
 # npm applies --os and --cpu only to optional packages, and asks the process about all others.

@@ -12,7 +12,7 @@ from install.projects import NODE_TYPES, PATIENCE_S, TOOLS, EmptyProject
 from kits.packed import packed
 from peers.sidecar import ROOT
 
-pytestmark = [pytest.mark.e2e, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 PING = """
 const sidecar = Sidecar.spawn();

@@ -9,7 +9,7 @@ from kits.cases import slow
 from kits.packed import packed
 from peers.sidecar import LOOPBACK
 
-pytestmark = [pytest.mark.e2e, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 APP = f"""import subprocess
 from kukuri_client import Sidecar, find_sidecar

@@ -20,7 +20,7 @@ from install.guides import files
 from install.projects import PATIENCE_S, EmptyProject
 from peers.launcher import ROOT, command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.needs("proc")]
+pytestmark = pytest.mark.needs("proc")
 
 GUIDE = ROOT / "docs/guides/service.md"
 UNIT = files(GUIDE)["pingbot.service"]

@@ -22,7 +22,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 from life.hosts import Clock
 from peers.sidecar import DEADLINE_S, ROOT
 
-pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh and signals")]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs sh and signals")
 
 PASSWORD = "five words of your own"
 KEEPER = "kukuri-sidecar serve keeper --data-dir keeper --invitations invitations.txt"

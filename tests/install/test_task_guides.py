@@ -26,7 +26,7 @@ from install.projects import PATIENCE_S, EmptyProject
 from peers import stand_ins
 from peers.sidecar import ROOT
 
-pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh")]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs sh")
 
 SCRIPTS = Path(__file__).with_name("task_guides")
 PAGES = sorted((ROOT / "docs/guides").glob("*.md"))

@@ -14,7 +14,7 @@ import pytest
 from peers.launcher import BINARY
 from peers.sidecar import ROOT
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 SCREENSHOTS = ROOT / ".cache/template"
 STORIES = ("admin", "member", "using", "unsaved", "leave", "upload", "move", "pictures", "groups")

@@ -10,7 +10,7 @@ import pytest
 
 from install.tutorial import Reader, reader_in_a_clone, steps
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

@@ -28,7 +28,7 @@ from peers.dht_js import JsNet, js_net
 from peers.dht_node import SERVER, OurNode, RawClient, fresh, our_network, our_node, raw_client, text
 from peers.libtorrent_net import libtorrent_net
 
-pytestmark = [pytest.mark.peers, pytest.mark.anyio]
+pytestmark = pytest.mark.anyio
 
 NODES = 12
 

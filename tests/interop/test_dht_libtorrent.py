@@ -36,7 +36,7 @@ from peers.dht_node import (
 from peers.libtorrent_net import QUIET, LibtorrentNode, libtorrent_net, wait_for
 from peers.wheels import need
 
-pytestmark = [pytest.mark.peers, pytest.mark.anyio]
+pytestmark = pytest.mark.anyio
 
 HOSTS = [f"127.{30 + i}.1.1" for i in range(12)]
 

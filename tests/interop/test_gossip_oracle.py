@@ -63,7 +63,6 @@ from kukuri_sidecar.wire.peer_data import decode_peer_data, encode_peer_data
 from peers.wheels import wheel_folder
 
 pytestmark = [
-    pytest.mark.peers,
     pytest.mark.needs("isolation"),
 ]
 

@@ -26,7 +26,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 from peers.sidecar import DEADLINE_S
 from peers.wheels import IROH_WHEELS, need, wheel_folder
 
-pytestmark = [pytest.mark.peers, pytest.mark.anyio]
+pytestmark = pytest.mark.anyio
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "tests/peers/iroh_wheel.py"

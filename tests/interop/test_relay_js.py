@@ -12,7 +12,7 @@ from peers.dht_js import FOLDER, install
 from peers.record_server import record_server
 from peers.sidecar import node
 
-pytestmark = [pytest.mark.peers, pytest.mark.anyio]
+pytestmark = pytest.mark.anyio
 
 
 @pytest.fixture

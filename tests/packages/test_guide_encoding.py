@@ -14,8 +14,6 @@ from install.guides import apps
 from packages.install_on_windows import LOOPBACK
 from peers.sidecar import DEADLINE_S, ROOT, command
 
-pytestmark = pytest.mark.e2e
-
 TEXT = "こんにちは 👋"
 GUIDE = ROOT / "packages/python/README.md"
 APPS = [*apps(GUIDE).values()]

@@ -15,8 +15,6 @@ from kukuri_client.rooms.steps import Call, Until
 from kits.listeners import when
 from peers.sidecar import DEADLINE_S, ROOT, command
 
-pytestmark = pytest.mark.e2e
-
 
 @pytest.fixture(scope="module")
 def options():

@@ -12,8 +12,6 @@ from kukuri_client import Kukuri, RpcError, Sent, aio
 from kits.python_nodes import ENV, listen
 from peers.sidecar import DEADLINE_S, LOOPBACK, command
 
-pytestmark = pytest.mark.e2e
-
 KEY = bytes(range(32)).hex()
 
 

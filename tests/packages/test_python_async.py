@@ -14,7 +14,7 @@ from kukuri_client import aio
 from kukuri_sidecar.rpc.feed import MAX_SUBSCRIPTIONS
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
 FAKE = ["node", str(ROOT / "packages/node/testing/fake_sidecar.mjs")]

@@ -8,7 +8,7 @@ from kukuri_client import Kukuri, RpcError, TestNetwork, aio
 from kits.listeners import heard
 from peers.sidecar import DEADLINE_S, ROOT, command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.anyio]
+pytestmark = pytest.mark.anyio
 
 PROGRAM = {"command": command(), "env": {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}}
 

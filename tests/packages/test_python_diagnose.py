@@ -10,7 +10,6 @@ from packages.test_python_rooms import ENV
 from peers.sidecar import command
 
 
-@pytest.mark.e2e
 @pytest.mark.long
 def test_both_clients_name_a_forgotten_setting(caplog):
     def warned():

@@ -13,8 +13,6 @@ from kukuri_client.rooms import early
 from kits.python_nodes import CLIENTS, opened
 from peers.sidecar import DEADLINE_S, LOOPBACK
 
-pytestmark = pytest.mark.e2e
-
 NOBODY = "00" * 32
 DIRECT = {**LOOPBACK, "relay": {"mode": "disabled"}}
 

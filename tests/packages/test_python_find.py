@@ -86,7 +86,6 @@ def test_a_frozen_app_prefers_its_resources_to_the_folder_of_its_executable(tmp_
         assert output(*line, PYTHONPATH=str(CLIENT.parent)) == str(program)
 
 
-@pytest.mark.e2e
 @pytest.mark.long
 @pytest.mark.parametrize("layout", ["--onedir", *slow("--onefile")])
 def test_a_pyinstaller_bundle_runs_the_program_inside_it(tmp_path: Path, layout: str) -> None:

@@ -9,8 +9,6 @@ from kukuri_client import Kukuri, RpcError, TestNetwork, aio
 from kits.python_nodes import ENV
 from peers.sidecar import DEADLINE_S, command
 
-pytestmark = pytest.mark.e2e
-
 
 @pytest.fixture(scope="module")
 def options():

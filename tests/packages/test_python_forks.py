@@ -10,7 +10,7 @@ import pytest
 from kits.python_nodes import ENV
 from peers.sidecar import DEADLINE_S, ROOT
 
-pytestmark = [pytest.mark.e2e, pytest.mark.skipif(not hasattr(os, "fork"), reason="it needs fork")]
+pytestmark = pytest.mark.skipif(not hasattr(os, "fork"), reason="it needs fork")
 
 
 @pytest.mark.parametrize("story", ["blocking", "in_asyncio", "started_in_the_child"])

@@ -14,8 +14,6 @@ from packages.test_python_requests import kind_of
 from packages.test_python_rooms import ENV
 from peers.sidecar import DEADLINE_S, command
 
-pytestmark = pytest.mark.e2e
-
 
 @pytest.fixture(scope="module")
 def options():

@@ -12,8 +12,6 @@ from kukuri_client.rooms.joins import MAX_PEERS, MAX_WAYS, Joins
 from packages.test_python_rooms import ENV, listen
 from peers.sidecar import DEADLINE_S, command
 
-pytestmark = pytest.mark.e2e
-
 KEY = os.urandom(32).hex()
 LARGE = bytes(900 * 1024)
 

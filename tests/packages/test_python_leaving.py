@@ -9,8 +9,6 @@ from kits.python_nodes import CLIENTS, opened
 from kits.room_secrets import KEY_HEX
 from peers.sidecar import DEADLINE_S, LOOPBACK
 
-pytestmark = pytest.mark.e2e
-
 DIRECT = {**LOOPBACK, "relay": {"mode": "disabled"}}
 
 

@@ -15,8 +15,6 @@ from packages.test_python_lasting_rooms import KEY, restart, settings
 from packages.test_python_rooms import ENV, take
 from peers.sidecar import DEADLINE_S, command
 
-pytestmark = pytest.mark.e2e
-
 LARGE = "x" * 200_000
 
 

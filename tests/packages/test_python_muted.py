@@ -7,7 +7,7 @@ from kukuri_client import Kukuri, Reaction, TestNetwork
 
 from peers.sidecar import DEADLINE_S, ROOT, command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 ENV = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}
 

@@ -14,8 +14,6 @@ from kits.python_nodes import CLIENTS, opened
 from kukuri_sidecar.rpc.feed import MAX_SUBSCRIPTIONS
 from peers.sidecar import DEADLINE_S
 
-pytestmark = pytest.mark.e2e
-
 
 @pytest.fixture(params=[*CLIENTS, pytest.param("trio", marks=pytest.mark.long)])
 def host(request):

@@ -9,7 +9,7 @@ from kukuri_client import Kukuri, TestNetwork, aio
 
 from peers.sidecar import DEADLINE_S, ROOT, command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 ENV = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}
 

@@ -16,7 +16,6 @@ def test_only_a_long_word_of_base32_looks_like_an_invitation():
         assert not is_likely_mistake(name, ["Chores"])
 
 
-@pytest.mark.e2e
 @pytest.mark.long
 def test_a_name_or_a_piece_is_refused_or_warned_of(tmp_path, caplog):
     with (

@@ -9,8 +9,6 @@ from kits.listeners import heard, when
 from kits.python_nodes import CLIENTS, opened
 from peers.sidecar import DEADLINE_S, LOOPBACK
 
-pytestmark = pytest.mark.e2e
-
 DIRECT = {**LOOPBACK, "relay": {"mode": "disabled"}}
 
 

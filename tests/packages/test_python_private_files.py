@@ -8,7 +8,7 @@ from kukuri_client import RpcError, TestNetwork, aio
 
 from peers.sidecar import ROOT, command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
 

@@ -16,8 +16,6 @@ from packages.test_python_lasting_rooms import KEY, restart
 from packages.test_python_rooms import ENV
 from peers.sidecar import DEADLINE_S, ROOT, command
 
-pytestmark = pytest.mark.e2e
-
 NODE_MEMBER = """
 const { client, invitation, asker, ...options } = JSON.parse(process.argv[1]);
 const node = await (await import(client)).Kukuri.open({ app: "requests-test", ...options });

@@ -11,8 +11,6 @@ from kits.room_secrets import KEY_HEX, PASSWORD
 from packages.test_python_rooms import ENV, listen
 from peers.sidecar import DEADLINE_S, command
 
-pytestmark = pytest.mark.e2e
-
 SMALL_STORE = {"limits": {"blob_store_bytes": 30_000}}
 
 

@@ -18,8 +18,6 @@ from kits.python_nodes import listen
 from kits.room_secrets import PASSWORD
 from peers.sidecar import DEADLINE_S, ROOT, command
 
-pytestmark = pytest.mark.e2e
-
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
 KINDS = ["こんにちは", "12", 12, None, [1, {"a": True}], b"\0\xff", b"", "x" * 250_000]
 

@@ -7,7 +7,7 @@ from kits.python_nodes import CLIENTS, listen, opened
 from kits.room_secrets import KEY_HEX, PASSWORD
 from peers.sidecar import DEADLINE_S
 
-pytestmark = [pytest.mark.e2e, pytest.mark.parametrize("client", CLIENTS)]
+pytestmark = pytest.mark.parametrize("client", CLIENTS)
 
 
 def refusal(host, method, *arguments, **options):

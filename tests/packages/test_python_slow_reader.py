@@ -9,7 +9,7 @@ from kukuri_client import MAX_WAITING_EVENTS, feed
 from packages.test_python_subscriptions import ENV, KILL, client  # noqa: F401 - a fixture
 from peers.sidecar import DEADLINE_S, LOOPBACK, RpcError, Sidecar, command, node
 
-pytestmark = [pytest.mark.e2e, pytest.mark.anyio]
+pytestmark = pytest.mark.anyio
 
 FAST = {"limits": {"publish_per_s": 100_000, "messages_per_s_per_peer": 100_000}}
 MESSAGES = ["peer.message"]

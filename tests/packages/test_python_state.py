@@ -17,8 +17,6 @@ from packages.test_python_loops import told
 from packages.test_python_rooms import ENV
 from peers.sidecar import DEADLINE_S, ROOT, command
 
-pytestmark = pytest.mark.e2e
-
 # Strict mypy reports a directive that is not needed.
 TYPED = """from typing import TypedDict
 from kukuri_client import Kukuri, State, aio

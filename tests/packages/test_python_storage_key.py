@@ -11,8 +11,6 @@ from kukuri_client import Kukuri, RpcError, Sidecar, TestNetwork, aio
 
 from peers.sidecar import ROOT, command
 
-pytestmark = pytest.mark.e2e
-
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
 PROGRAM = {"command": command(), "env": ENV}
 KEY, OTHER = "5a" * 32, "6b" * 32

@@ -15,7 +15,6 @@ from kukuri_client import Caller, Kukuri, TestNetwork, aio
 from kits.room_secrets import KEY_HEX
 from peers.sidecar import DEADLINE_S, ROOT, command
 
-pytestmark = pytest.mark.e2e
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
 
 

@@ -17,8 +17,6 @@ from kukuri_client import RpcError, Sidecar, SidecarExit, aio
 from kukuri_sidecar.rpc.feed import MAX_SUBSCRIPTIONS
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command
 
-pytestmark = pytest.mark.e2e
-
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
 KILL = getattr(signal, "SIGKILL", signal.SIGTERM)
 STATES = ["topic.state"]

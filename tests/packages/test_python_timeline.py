@@ -13,7 +13,7 @@ from kukuri_client.rooms.queries import MAX_VALUES
 from peers.launcher import with_wrong_clock
 from peers.sidecar import DEADLINE_S, ROOT, command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 ENV = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}
 

@@ -13,7 +13,7 @@ from packages.test_python_lasting_rooms import restart
 from packages.test_python_rooms import ENV
 from peers.sidecar import DEADLINE_S, command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture(scope="module")

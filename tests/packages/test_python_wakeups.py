@@ -176,7 +176,6 @@ def options():
         yield {"network": network, "command": command(), "env": ENV}
 
 
-@pytest.mark.e2e
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_a_call_costs_no_more_checks_beside_more_tasks(options, checks):
@@ -199,7 +198,6 @@ async def test_a_call_costs_no_more_checks_beside_more_tasks(options, checks):
             assert costs[1] < 1.5 * costs[0]
 
 
-@pytest.mark.e2e
 def test_a_send_costs_no_more_checks_beside_more_threads(options, checks, monkeypatch):
     def sleep(node, step):
         if threading.current_thread().name.startswith("reader"):

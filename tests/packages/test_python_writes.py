@@ -12,8 +12,6 @@ from kukuri_client.rooms.writes import MAX_AHEAD
 from packages.test_python_rooms import ENV
 from peers.sidecar import DEADLINE_S, command
 
-pytestmark = pytest.mark.e2e
-
 
 @pytest.fixture(scope="module")
 def options():

@@ -13,6 +13,8 @@ import pytest
 from rpc.process import TOY, Host, line
 from rpc.test_exit import PARENT
 
+pytestmark = pytest.mark.real_start
+
 EVENTS = 6_000  # more than the event buffer and a pipe hold
 
 

@@ -16,6 +16,8 @@ from peers.launcher import command
 from rpc.process import Host
 from samples.schema_values import Values
 
+pytestmark = pytest.mark.real_start
+
 Json = Any  # any JSON value
 
 DOCUMENT: Json = json.loads(openrpc_json())
@@ -224,7 +226,6 @@ def test_every_method_at_every_edge(host: Host) -> None:
     play_scenario(host)
 
 
-@pytest.mark.e2e
 def test_the_frozen_program_runs_every_method() -> None:
     """Methods import much on first use, so a module that the freezer has missed shows only in a call."""
     with Host(*command(frozen=True)) as host:

@@ -165,6 +165,8 @@ def _blocks_sigterm(host: Host) -> bool:
 # The process that runs the tests may ignore SIGHUP, and a shell cannot undo that.
 WITH_SIGHUP = """
 import os, signal, sys
+
+pytestmark = pytest.mark.real_start
 signal.signal(signal.SIGHUP, signal.SIG_DFL)
 os.execv(sys.argv[1], sys.argv[1:])
 """

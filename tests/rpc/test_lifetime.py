@@ -14,6 +14,8 @@ from kits.pidfd import pidfd_open
 from kukuri_sidecar.rpc import lifetime_posix
 from rpc import xnu_kqueue
 
+pytestmark = pytest.mark.real_start
+
 FULL_BYTES = 65_536
 PATIENCE_S = 10.0
 SILENCE_S = 0.2  # longer than any immediate notification takes

@@ -13,8 +13,6 @@ from kukuri_sidecar.rpc.methods import contract
 from peers.sidecar import LOOPBACK
 from rpc.process import Host, Json, line
 
-pytestmark = pytest.mark.forked_start
-
 PING = line("ping", 1).rstrip()
 TOPIC_ID = "ab" * 32
 

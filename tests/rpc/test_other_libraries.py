@@ -21,8 +21,6 @@ from peers.sidecar import LOOPBACK
 from rpc.dispatching import Desk, Toy, kinds, request, run
 from rpc.process import Host, Json, line
 
-pytestmark = pytest.mark.forked_start
-
 CONFIG = LOOPBACK | {"relay": {"mode": "disabled"}}
 
 

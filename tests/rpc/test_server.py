@@ -11,8 +11,6 @@ from kukuri_sidecar import errors
 from kukuri_sidecar.common_types import API_VERSION
 from rpc.process import TOY, Host, line
 
-pytestmark = pytest.mark.forked_start
-
 Json = Any  # any JSON value
 
 PEER = "00" * 32

@@ -12,7 +12,10 @@ from peers.launcher import from_source
 from peers.sidecar import DEADLINE_S, LOOPBACK
 from rpc.process import TOY, Host
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no SIGTERM")
+pytestmark = [
+    pytest.mark.real_start,
+    pytest.mark.skipif(sys.platform == "win32", reason="Windows has no SIGTERM"),
+]
 
 GRACE = {"KUKURI_SIGTERM_GRACE": "1"}
 BEFORE_EXPIRY_S = SIGTERM_GRACE_S - 1

@@ -11,6 +11,8 @@ import pytest
 
 from rpc.process import REAL, ROOT, Host
 
+pytestmark = pytest.mark.real_start
+
 HEAVY = {
     "anyio",
     "aioquic",

@@ -19,7 +19,7 @@ def test_the_examples_are_found() -> None:
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 @pytest.mark.parametrize(
     "start",
-    [pytest.param("forked", marks=pytest.mark.forked_start), pytest.param("real", marks=pytest.mark.long)],
+    ["forked", pytest.param("real", marks=[pytest.mark.long, pytest.mark.real_start])],
 )
 def test_replay(start: str, path: Path, tmp_path: Path) -> None:
     transcript = Transcript(path)

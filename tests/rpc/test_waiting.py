@@ -11,6 +11,8 @@ from peers.sidecar import LOOPBACK
 from rpc.dispatching import Desk, Json, Toy, kinds, request, run
 from rpc.process import Host
 
+pytestmark = pytest.mark.real_start
+
 START = request("start", "initialize", {"api_version": 1, "ephemeral": True, "config": LOOPBACK})
 
 

@@ -14,6 +14,8 @@ from kukuri_sidecar.rpc.stdout_queue import MAX_ANSWER_BYTES
 from peers.sidecar import LOOPBACK
 from rpc.process import REAL, ROOT, TOY, Host, line
 
+pytestmark = pytest.mark.real_start
+
 Json = Any  # any JSON value
 
 VARIANTS = {

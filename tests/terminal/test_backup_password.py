@@ -10,7 +10,7 @@ from kits.terminal_kit import run, terminal
 from kukuri_sidecar.rooms.backup.encryption import MAGIC
 from peers.sidecar import named, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
+pytestmark = pytest.mark.anyio
 
 
 @pytest.fixture

@@ -146,7 +146,6 @@ TAB = {
 }
 
 
-@pytest.mark.e2e
 @pytest.mark.skipif(os.name == "nt", reason="it needs a script on the PATH")
 @pytest.mark.parametrize("shell", ["bash", pytest.param("fish", marks=pytest.mark.long)])
 @pytest.mark.parametrize(

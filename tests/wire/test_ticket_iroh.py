@@ -19,7 +19,6 @@ from samples import wire_strategies as ws
 if TYPE_CHECKING:
     from types import ModuleType
 
-pytestmark = pytest.mark.peers
 
 ID = SecretKey(bytes(range(32))).endpoint_id
 real_addrs = st.builds(
