@@ -1,4 +1,4 @@
-"""A roster that has taken in retractions equals one that is built anew."""
+"""A roster that has taken in retractions, or continues an earlier one, equals one that is built anew."""
 
 from collections import Counter
 from contextlib import suppress
@@ -30,6 +30,13 @@ def test_in_the_simulation(monkeypatch):
         assert not is_extended or facts(roster) == facts(Roster(roster.log))
         return is_extended
 
+    def continued(log, earlier=None):
+        roster = Roster(log, earlier)
+        if earlier and earlier.size:
+            outcomes["continued"] += 1
+            assert facts(roster) == facts(Roster(log))
+        return roster
+
     def write_and_retract(self, node):
         write(self, node)
         with suppress(NotPermitted):
@@ -40,11 +47,13 @@ def test_in_the_simulation(monkeypatch):
         heal(self)
 
     monkeypatch.setattr(Roster, "extend", compared)
+    monkeypatch.setattr("kukuri_sidecar.proto.group.group.Roster", continued)
     monkeypatch.setattr(Run, "heal", heal_without_retracting)
     for seed in range(5):
         monkeypatch.setattr(Run, "write", write_and_retract)
         run(seed)
     assert outcomes[True] > 10
+    assert outcomes["continued"] > 100
 
 
 @pytest.mark.parametrize("is_removal_known", [False, True])
