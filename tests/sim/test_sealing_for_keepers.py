@@ -1,0 +1,41 @@
+"""A group's secret changes while a member seals a file for a keeper."""
+
+from asyncio import sleep
+
+from e2e.groups import bring, create
+from e2e.kept_files import PICTURE, fetch, kept, share
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.rooms.room_files.constants import SEALED_FOLDER
+from kukuri_sidecar.wire.room_files import SEALED_PIECE_BYTES
+from sim.town.host import NO_SERVERS, Host
+from sim.town.keeper import serve
+from sim.town.town import in_town
+
+SLOW = {"bandwidth": {"up_bytes_per_s": 20_000}}
+EPOCH_BYTES = 8  # at the start of each sealed piece
+
+
+@in_town
+async def test_a_member_leaves_while_a_file_goes_to_the_keeper(town, monkeypatch):
+    # The next piece is to make the new epoch, as it does whenever it comes before this chore.
+    monkeypatch.setattr(Group, "mark_departures", lambda _: None)
+    box = town.laptop(NO_SERVERS | {"net": {"bind_v4": "0.0.0.0:4433"}}, router="none")
+    await serve(box, enrol=True)
+    config = NO_SERVERS | {"keepers": [f"{box.id}@{box.ip}:4433"]}
+    ada, ben = Host(town.laptop(config | SLOW, router="none")), Host(town.laptop(config, router="none"))
+    for host in (ada, ben):
+        await host.laptop.start()
+        host.info = await host.call("node.info")
+    await bring(ada, topic := await create(ada), ben)
+    await sleep(5)
+    photo = await share(ada, topic, PICTURE)
+    await sleep(2)
+    await ben.call("topic.leave", topic_id=topic, discard=True)
+    await sleep(10)
+    assert await kept(ada, topic, photo) == "kept"
+
+    [sealed] = [one.read_bytes() for one in (box._profile / SEALED_FOLDER).glob("*/*")]
+    epochs = [sealed[at : at + EPOCH_BYTES] for at in range(0, len(sealed), SEALED_PIECE_BYTES)]
+    assert epochs[0] not in epochs[1:], "Ben has the secret of a piece that was sealed after he left"
+    await ada.call("blob.clear", topic_id=topic)
+    assert await fetch(ada, topic, photo) == PICTURE
