@@ -82,6 +82,21 @@ def test_nodes_are_bounded(profile: Profile, over: int) -> None:
     assert warnings == []
 
 
+@pytest.mark.anyio
+async def test_nodes_do_not_pass_to_a_dht_that_is_chosen_while_they_are_saved(
+    profile: Profile, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    memory, other = DhtMemory(Memory(profile), BOOTSTRAP), ["private.example:1"]
+
+    async def late(function: Any, *arguments: Any) -> None:
+        memory.moved(other)
+        function(*arguments)
+
+    monkeypatch.setattr("anyio.to_thread.run_sync", late)
+    await memory.save(lambda: BOTH)
+    assert (load(profile, other)[0], load(profile)[0]) == ({}, BOTH)
+
+
 GOOD = {"version": 1, "bootstrap": sorted(BOOTSTRAP)}
 NODE = {"id": "01" * 20, "address": "192.0.2.1:1"}
 FAMILY = {"own_id": "00" * 20, "is_ipv6": False, "nodes": [NODE]}

@@ -81,10 +81,11 @@ class DhtMemory:
             return {}
         return {family.is_ipv6: _saved(family) for family in file.families}
 
-    def save_nodes(self, saved: Saved) -> None:
+    def save_nodes(self, saved: Saved, bootstrap: list[str] | None = None) -> None:
         """Write the DHT nodes to disk, raising StorageError on failure.
 
-        If ``saved`` contains no nodes, the previous file is kept.
+        If ``saved`` contains no nodes, the previous file is kept. A thread gets the ``bootstrap`` list that
+        the nodes belong to, as ours may change meanwhile.
         """
         if not any(one.nodes for one in saved.values()):
             return
@@ -94,7 +95,8 @@ class DhtMemory:
             )
             for is_ipv6, one in saved.items()
         ]
-        self._memory.save(DHT_FILE, _DhtFile(VERSION, self._bootstrap, families))
+        network = self._bootstrap if bootstrap is None else bootstrap
+        self._memory.save(DHT_FILE, _DhtFile(VERSION, network, families))
 
     async def run(self, read: Callable[[], Saved]) -> None:
         """Periodically call ``read`` and save its result, until cancelled."""
@@ -109,7 +111,7 @@ class DhtMemory:
         # Take the snapshot on the event loop, where the routing table cannot change while it is read.
         saved = read()
         try:
-            await anyio.to_thread.run_sync(self.save_nodes, saved)
+            await anyio.to_thread.run_sync(self.save_nodes, saved, self._bootstrap)
         except StorageError as exc:
             _log.warning("%s", exc.message)
 
