@@ -1,8 +1,11 @@
 """A sealed file that cannot be deleted now, as on Windows while it is sent."""
 
+import tempfile
+import time
 from pathlib import Path
 from types import SimpleNamespace
 
+import anyio
 import pytest
 
 from kukuri_sidecar.errors import FileError
@@ -36,3 +39,18 @@ async def test_an_open_file_keeps_no_other_and_goes_later(tmp_path, monkeypatch)
     assert list(await shelf.names(TOPIC)) == [OPEN]
     await shelf.remove_postponed()
     assert not await shelf.names(TOPIC)
+
+
+async def test_rooms_that_begin_together_share_one_temporary_folder(tmp_path, monkeypatch):
+    shelf, make = SealedShelf(None, None, None), tempfile.mkdtemp
+
+    def slowly(prefix):
+        time.sleep(0.05)
+        return make(prefix=prefix, dir=tmp_path)
+
+    monkeypatch.setattr(tempfile, "mkdtemp", slowly)
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(shelf.names, TOPIC)
+        tasks.start_soon(shelf.begun, TopicId(b"\1" * 32))
+    shelf.close()
+    assert not list(tmp_path.iterdir())

@@ -181,21 +181,21 @@ class SealedShelf:
     async def names(self, topic_id: TopicId) -> dict[bytes, int]:
         """Return what is stored for a topic with the sizes, and delete what a crash has left unfinished."""
 
-        def read() -> dict[bytes, int]:
-            names = {name: bytes_at(self.path(topic_id, name)) for name in self._list(topic_id, "")}
+        def read(folder: Path) -> dict[bytes, int]:
+            names = {name: bytes_at(folder / name.hex()) for name in _list(folder, "")}
             for suffix in (WRITING, INTERRUPTED):
-                for name in self._list(topic_id, suffix):
+                for name in _list(folder, suffix):
                     if suffix == WRITING or name in names:
-                        self.path(topic_id, name).with_suffix(suffix).unlink()
+                        (folder / name.hex()).with_suffix(suffix).unlink()
             return names
 
         with typed_errors("read"):
-            return await to_thread.run_sync(read)
+            return await to_thread.run_sync(read, self._of(topic_id))
 
     async def begun(self, topic_id: TopicId) -> list[bytes]:
         """Return the files of a topic whose upload was interrupted."""
         with typed_errors("read"):
-            return await to_thread.run_sync(self._list, topic_id, INTERRUPTED)
+            return await to_thread.run_sync(_list, self._of(topic_id), INTERRUPTED)
 
     async def has(self, topic_id: TopicId, name: bytes) -> bool:
         """Return whether a file is stored."""
@@ -294,9 +294,6 @@ class SealedShelf:
             with suppress(OSError):
                 new.unlink()
 
-    def _list(self, topic_id: TopicId, suffix: str) -> list[bytes]:
-        return [bytes.fromhex(one.stem) for one in sealed_files(self._of(topic_id)) if one.suffix == suffix]
-
     def _of(self, topic_id: TopicId) -> Path:
         self._folder = self._folder or Path(tempfile.mkdtemp(prefix="kukuri-sealed-"))
         return sealed_folder(self._folder, topic_id)
@@ -320,6 +317,10 @@ def bytes_at(path: Path) -> int:
         return sum(map(bytes_at, path.iterdir())) if is_folder else path.lstat().st_size
     except OSError:
         return 0
+
+
+def _list(folder: Path, suffix: str) -> list[bytes]:
+    return [bytes.fromhex(one.stem) for one in sealed_files(folder) if one.suffix == suffix]
 
 
 def _resume_of(part: Path) -> Resume | None:
