@@ -75,9 +75,8 @@ class Giving:
         except SidecarError:
             return b""
         room, lists = ours.topic.topic_id, self._files.rooms.answers.lists
-        data = await to_thread.run_sync(
-            lambda: encode_list(question, holdings(store, room.hex(), ours.files))
-        )
+        files = list(ours.files)
+        data = await to_thread.run_sync(lambda: encode_list(question, holdings(store, room.hex(), files)))
         name = name_of_list(data)
         lists[room, device] = name, data
 

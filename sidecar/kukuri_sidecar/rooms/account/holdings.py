@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from functools import partial
 
@@ -17,13 +17,15 @@ from kukuri_sidecar.wire.file_list import Holding
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash
 from kukuri_sidecar.wire.room_files import name_of
 
+STEP_FILES = 256  # Ours: the event loop looks so many up in a millisecond or two.
 
-def holdings(store: Store, topic: str, names: Iterable[bytes]) -> dict[bytes, Holding]:
+
+def holdings(store: Store, topic: str, names: Sequence[bytes]) -> dict[bytes, Holding]:
     """Return what we have of each file, and which files of a folder we cannot read."""
     found: dict[bytes, Holding] = {}
-    for name in names:
+    for name, is_held in _with_held(store, topic, names):
         blob_hash, is_folder = BlobHash(name[:ID_BYTES]), name[ID_BYTES]
-        if not {topic, EVERYBODY} & {*store.audiences_of(blob_hash), *store.topics_of(blob_hash)}:
+        if not is_held:
             found.setdefault(name, Holding.NOTHING)
         elif not is_folder:
             found[name] = Holding.READABLE if _opens(partial(store.open, blob_hash)) else Holding.UNREADABLE
@@ -35,6 +37,18 @@ def holdings(store: Store, topic: str, names: Iterable[bytes]) -> dict[bytes, Ho
         if found[name] is Holding.READABLE and held and topic in held.spare_in and topic not in held.topics:
             found[name] = Holding.SPARE
     return found
+
+
+def _with_held(store: Store, topic: str, names: Sequence[bytes]) -> Iterator[tuple[bytes, bool]]:
+    """Yield each file with whether we hold it for the topic, which only the event loop knows."""
+
+    def is_held(name: bytes) -> bool:
+        blob_hash = BlobHash(name[:ID_BYTES])
+        return bool({topic, EVERYBODY} & {*store.audiences_of(blob_hash), *store.topics_of(blob_hash)})
+
+    for at in range(0, len(names), STEP_FILES):
+        step = names[at : at + STEP_FILES]
+        yield from zip(step, from_thread.run_sync(list[bool], map(is_held, step)), strict=True)
 
 
 def _lost_of_folder(store: Store, blob_hash: BlobHash) -> list[BlobHash]:

@@ -6,6 +6,8 @@ import time
 from collections.abc import Callable, Collection, Generator, Iterator
 from contextlib import closing
 
+from anyio import from_thread
+
 from kukuri_sidecar.errors import SourceChanged, UnknownBlob
 from kukuri_sidecar.rooms.blobs.files import Source
 from kukuri_sidecar.rooms.blobs.folders.folder import FIRST_FILE
@@ -97,6 +99,6 @@ class FolderResponse:
             except SourceChanged:  # The same content may lie elsewhere.
                 return self._store.open(self._folder.listing.hash_at(index))
         child = BlobHash(self._root.read((index - 1) * ID_BYTES, ID_BYTES)) if index else self._get.hash
-        if not any(one in self._audiences for one in self._store.audiences_of(child)):
+        if not any(one in self._audiences for one in from_thread.run_sync(self._store.audiences_of, child)):
             raise UnknownBlob("a file of the folder is not available to this peer")
         return self._store.open(child)
