@@ -13,6 +13,7 @@ from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.storage.writer import Writer
     from kukuri_sidecar.proto.group.group import Group
 
 MAX_LEFT = 1024  # Ours: far more groups than ever remove one device. The oldest is forgotten.
@@ -63,9 +64,12 @@ class SharedKey:
         if is_first or (taken.ticket, taken.nonce) != (held.ticket, held.nonce):
             raise DeviceKeyShared(REFUSAL)
 
-    def note_leave(self, group: Group) -> None:
-        """Remember a removal whose log is about to be erased. Blocks: call it in the storage thread."""
-        if (mark := _mark(group)) not in self._left:
+    async def note_leave(self, group: Group, writer: Writer) -> None:
+        """Remember a removal whose log is about to be erased."""
+        await writer.call(self._add, _mark(group))
+
+    def _add(self, mark: bytes) -> None:
+        if mark not in self._left:
             self._left = [*self._left, mark][-MAX_LEFT:]
             with suppress(StorageError):  # A full disk must not keep the user from leaving.
                 self._profile.write(RESTORED_FILE, b"\n".join(self._left))

@@ -28,6 +28,7 @@ from kukuri_sidecar.rooms.replication.stream import HistorySender, is_page
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.storage.profile import Profile
     from kukuri_sidecar.proto.history.exchange import HistoryMessage
     from kukuri_sidecar.rooms.replication.local_copy import LocalCopy
     from kukuri_sidecar.rooms.replication.saver import Saver
@@ -172,13 +173,13 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
     async def _prepare(self, import_modules: Callable[[], None]) -> None:
         """Do once, in a thread, what only a node with such a copy needs."""
 
-        def prepare() -> tuple[bytes, ...]:
+        def prepare(profile: Profile | None) -> tuple[bytes, ...]:
             import_modules()
-            keys = identity.former_keys(profile) if (profile := self.disk.profile) else ()
+            keys = identity.former_keys(profile) if profile else ()
             return tuple(one.endpoint_id for one in keys)
 
         if self._former_devices is None:
-            self._former_devices = await anyio.to_thread.run_sync(prepare)
+            self._former_devices = await anyio.to_thread.run_sync(prepare, self.disk.profile)
 
     @abstractmethod
     def _file_names(self, topic: Topic) -> list[str]:

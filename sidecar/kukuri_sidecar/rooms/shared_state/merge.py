@@ -130,13 +130,15 @@ def stored_write(row: Sequence[object] | None) -> Write:
 class Merge:
     """One transaction. It looks all slots up at once, decides in memory, and writes with ``close``."""
 
-    def __init__(self, sql: sqlite3.Connection, totals: Totals, access: TopicAccess, gone: Gone) -> None:
+    def __init__(
+        self, sql: sqlite3.Connection, totals: Totals, gone: Gone, *, is_group: bool, is_keeper: bool
+    ) -> None:
         self.totals = totals
         self.has_replaced = False
         self._sql = sql
-        self._keeps_replaced = access.name != "keeper"
+        self._keeps_replaced = not is_keeper
         self._gone = gone
-        self._tables = GoneTables(sql, totals.gone, gone) if access.has_persons else None
+        self._tables = GoneTables(sql, totals.gone, gone) if is_group else None
         self._changes: list[tuple[int, bytes, int]] = []
         self._holders: dict[bytes, _Holder] = {}
         self._rows: dict[int, _Row] = {}

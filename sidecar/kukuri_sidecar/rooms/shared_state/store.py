@@ -365,13 +365,14 @@ class StateStore(SqlStore):
         forget: Sequence[int] = (),
     ) -> None:
         """Commit what the writes change, and ``forget`` kept values. ``done`` gets None if the disk fails."""
-        totals, access, file = copy(self.totals), self._access, self.database.file
+        totals, file = copy(self.totals), self.database.file
+        is_group, is_keeper = self._access.has_persons, self._access.name == "keeper"
         sent, is_partial = min(self.sent, totals.last), bool(self.is_partial)
         totals.writers = self.writers
         totals.holders = totals.holders if self.holders is None else self.holders
 
         def change(sql: sqlite3.Connection) -> list[list[Merged]]:
-            merge = Merge(sql, totals, access, gone)
+            merge = Merge(sql, totals, gone, is_group=is_group, is_keeper=is_keeper)
             merge.forget(forget)
             results = merge.add(batches)
             merge.close(sent, is_partial=is_partial)
