@@ -26,10 +26,13 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def __init__(self):
         super().__init__()
         self.now = 0.0
+        self.on_use = None  # While a thread runs, this hears of each use of the clock or the queues.
         self._timers = []
         self._numbers = itertools.count()
 
     def time(self):
+        if self.on_use:
+            self.on_use("time")
         return self.now - RUNNING.get().lag_s
 
     def later(self, delay_s, action, *arguments):
@@ -37,6 +40,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
         heapq.heappush(self._timers, (self.now + delay_s, next(self._numbers), action, arguments))
 
     def call_at(self, when, callback, *arguments, context=None):
+        if self.on_use:
+            self.on_use("call_at")
         timer = asyncio.TimerHandle(when, callback, arguments, self, context)
         self._book(timer)
         return timer
@@ -51,6 +56,13 @@ class VirtualLoop(asyncio.BaseEventLoop):
             process.lag_s += self.now - process.suspended_at
         for handle in parked:
             (self._book if isinstance(handle, asyncio.TimerHandle) else self._ready.append)(handle)
+
+    def _check_closed(self):
+        """``call_soon`` and ``create_task`` call this anyway, so a look here costs no further call."""
+        if self.on_use:
+            self.on_use("call_soon")
+        if self._closed:
+            raise RuntimeError("Event loop is closed")
 
     def _book(self, timer):
         if (due := self._due(timer)) < inf:

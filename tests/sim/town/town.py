@@ -22,6 +22,7 @@ from sim.town.internet import UNLIMITED, Internet
 from sim.town.laptop import Laptop
 from sim.town.loop import VirtualLoop
 from sim.town.servers import PKARR_URL, RELAY_URL, Dht, Pkarr, Relay
+from sim.town.threads import Threads
 
 EPOCH = 83_300  # of the rooms' keys, in January 2027
 LOOK_S = 0.25
@@ -35,6 +36,7 @@ class Town:
         self.names = {}  # IP addresses by host name
         self.laptops = []
         self.tasks = None
+        self.threads = Threads(loop)
         self.set_time(3.0)
         self._patch, self._folder, self._programs = patch, folder, []
         system.install_shared(patch, self)
@@ -147,7 +149,7 @@ def memory_disk():
 
 
 def run(story, seed, *arguments):
-    """Return what ``story(town, *arguments)`` returns. An error in any sidecar's log fails it."""
+    """Return what ``story(town, *arguments)`` returns. An error in a log or a thread's fault fails it."""
     loop, errors = VirtualLoop(), BufferingHandler(capacity=1 << 20)
     errors.setLevel(logging.ERROR)
 
@@ -173,6 +175,7 @@ def run(story, seed, *arguments):
                 town.pkarr.store.close()
     finally:
         logging.root.removeHandler(errors)
+    assert not town.threads.faults, "\n".join(f"{what}: {by}" for what, by in town.threads.faults.items())
     assert not errors.buffer, [errors.format(record) for record in errors.buffer[:3]]
     return result
 
