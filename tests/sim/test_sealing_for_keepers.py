@@ -5,7 +5,9 @@ from asyncio import sleep
 from e2e.groups import bring, create
 from e2e.kept_files import PICTURE, fetch, kept, share
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.rooms.groups.log_saver import LogSaver
 from kukuri_sidecar.rooms.room_files.constants import SEALED_FOLDER
+from kukuri_sidecar.wire.group_log import Epoch
 from kukuri_sidecar.wire.room_files import SEALED_PIECE_BYTES
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
@@ -15,8 +17,8 @@ SLOW = {"bandwidth": {"up_bytes_per_s": 20_000}}
 EPOCH_BYTES = 8  # at the start of each sealed piece
 
 
-@in_town
-async def test_a_member_leaves_while_a_file_goes_to_the_keeper(town, monkeypatch):
+async def upload(town, monkeypatch):
+    """Ada's picture is on its way to the keeper."""
     # The next piece is to make the new epoch, as it does whenever it comes before this chore.
     monkeypatch.setattr(Group, "mark_departures", lambda _: None)
     box = town.laptop(NO_SERVERS | {"net": {"bind_v4": "0.0.0.0:4433"}}, router="none")
@@ -30,6 +32,12 @@ async def test_a_member_leaves_while_a_file_goes_to_the_keeper(town, monkeypatch
     await sleep(5)
     photo = await share(ada, topic, PICTURE)
     await sleep(2)
+    return box, ada, ben, topic, photo
+
+
+@in_town
+async def test_a_member_leaves_while_a_file_goes_to_the_keeper(town, monkeypatch):
+    box, ada, ben, topic, photo = await upload(town, monkeypatch)
     await ben.call("topic.leave", topic_id=topic, discard=True)
     await sleep(10)
     assert await kept(ada, topic, photo) == "kept"
@@ -37,5 +45,28 @@ async def test_a_member_leaves_while_a_file_goes_to_the_keeper(town, monkeypatch
     [sealed] = [one.read_bytes() for one in (box._profile / SEALED_FOLDER).glob("*/*")]
     epochs = [sealed[at : at + EPOCH_BYTES] for at in range(0, len(sealed), SEALED_PIECE_BYTES)]
     assert epochs[0] not in epochs[1:], "Ben has the secret of a piece that was sealed after he left"
+    await ada.call("blob.clear", topic_id=topic)
+    assert await fetch(ada, topic, photo) == PICTURE
+
+
+@in_town
+async def test_no_piece_leaves_under_a_secret_that_a_kill_would_lose(town, monkeypatch):
+    _, ada, ben, topic, photo = await upload(town, monkeypatch)
+    log, save = ada.laptop.sidecar.node.groups.open[bytes.fromhex(topic)].group.log, LogSaver.save
+    epochs = {one.id for one in log.entries if isinstance(one.record.body, Epoch)}
+
+    def save_no_new_epoch(saver, now):
+        if saver._log is not log or all(
+            one.id in epochs for one in log.entries if isinstance(one.record.body, Epoch)
+        ):
+            save(saver, now)
+
+    monkeypatch.setattr(LogSaver, "save", save_no_new_epoch)
+    await ben.call("topic.leave", topic_id=topic, discard=True)
+    await sleep(10)
+    await ada.laptop.kill()
+    await ada.laptop.start()
+    await sleep(20)
+    assert await kept(ada, topic, photo) == "kept"
     await ada.call("blob.clear", topic_id=topic)
     assert await fetch(ada, topic, photo) == PICTURE
