@@ -82,9 +82,8 @@ class Handovers:
         room = followed.room
         if (named := (await room.mentions.run(room.mentions.look, [blob_hash])).get(blob_hash)) is None:
             return False
-        messages = [one for one in named.messages if not room.has_dropped(one)]
-        parties = None if named.entry else stakes.parties_of(room, blob_hash, messages)
-        return bool(messages or named.entry) and stakes.is_party(topic.access, parties, peer)
+        naming = stakes.naming_of(room, named)
+        return naming is not None and stakes.is_party(topic.access, naming.parties, peer)
 
     def _follow(self, topic: Topic) -> Followed | None:
         may_begin = not (topic.topic_id in self.rooms or topic.settings.account or topic.is_left)

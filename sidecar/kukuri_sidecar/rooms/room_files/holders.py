@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from typing import NamedTuple
 
 from kukuri_sidecar.node.topics.admission import is_entitled
 from kukuri_sidecar.node.topics.comparison import Comparison
@@ -10,12 +11,34 @@ from kukuri_sidecar.proto.file_handover import File, Question
 from kukuri_sidecar.rooms.room_files.questions import ANSWER_S, asking
 from kukuri_sidecar.rooms.room_files.shelves import Site
 from kukuri_sidecar.rooms.room_files.spares import wanted_from
-from kukuri_sidecar.rooms.room_files.stakes import is_party
+from kukuri_sidecar.rooms.room_files.stakes import is_going, is_party
 from kukuri_sidecar.rooms.room_files.tracker import Tracker
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.room_files import Hold, Sealing, Status, name_of
 
 FIRST_WITH_SPARES = (0, 11)
+
+
+class Peer(NamedTuple):
+    """What we know of a connected peer."""
+
+    endpoint_id: EndpointId
+    is_near: bool  # It is a neighbour in the topic, and a sidecar.
+    keeps_files: bool  # It has said so.
+    is_keeper: bool  # The group's log or its own proof shows that.
+    is_let_in: bool
+    is_member: bool
+
+
+def holders_among(peers: Sequence[Peer], *, is_private: bool) -> tuple[list[EndpointId], list[EndpointId]]:
+    """Return the keepers and the members. Only in a public topic is a keeper taken at its word."""
+    keepers, members = list[EndpointId](), list[EndpointId]()
+    for one in peers:
+        if one.is_let_in and (one.is_keeper if is_private else one.keeps_files):
+            keepers.append(one.endpoint_id)
+        elif one.is_near and one.is_member:
+            members.append(one.endpoint_id)
+    return keepers, members
 
 
 class Holders:
@@ -32,23 +55,26 @@ class Holders:
             return (), ()
         near = [one for one in topic.join.neighbors if peers.is_sidecar(one)]
         told = [one for one in self._site.keepers_of_files(topic) if peers.connection(one)]
-        known = dict.fromkeys((*told, *near))
-        keepers = [
-            one
-            for one in known
-            if (topic.is_keeper(one) if topic.keys else one in told) and topic.access.lets_in(one)
+        known = [
+            Peer(
+                one,
+                one in near,
+                one in told,
+                topic.is_keeper(one),
+                topic.access.lets_in(one),
+                self._is_member(one),
+            )
+            for one in dict.fromkeys((*told, *near))
         ]
-        return keepers, [one for one in near if one not in keepers and self._is_member(one)]
+        return holders_among(known, is_private=topic.keys is not None)
 
     def may_hold(self, file: File, member: EndpointId) -> bool:
         """Return whether a member may hear of a file."""
-        is_going = file.is_for_leave and self.is_going(member)
-        return not is_going and is_party(self._room.topic.access, file.parties, member)
+        return not self._goes_too(file, member) and is_party(self._room.topic.access, file.parties, member)
 
     def may_vouch(self, file: File, peer: EndpointId) -> bool:
         """Return whether a peer that has downloaded a file can give a member's receipt."""
-        is_going = file.is_for_leave and self.is_going(peer)
-        return not is_going and self._is_member(peer) and peer not in self.neighbors()[0]
+        return not self._goes_too(file, peer) and self._is_member(peer) and peer not in self.neighbors()[0]
 
     def takes_copies(self, member: EndpointId) -> bool:
         """Return whether a member fetches a file when it is asked to."""
@@ -57,10 +83,6 @@ class Holders:
     def served_bytes(self, peer: EndpointId) -> int:
         """Return a number that changes whenever a peer gets data of any file from us."""
         return self._site.blobs.transfers.uploads.served_bytes(peer)
-
-    def is_going(self, device: EndpointId) -> bool:
-        """Return whether a device is removed together with us."""
-        return device in self.going or (self._room.topic.access.person_of(device) or b"") in self.going
 
     async def ask(self, question: Question) -> Status:
         """Return the peer's answer. Raises TransferStalled and the errors of a dial."""
@@ -77,6 +99,9 @@ class Holders:
             self._site.peers, topic, question.peer, name, wants_data=False, hold=hold
         ) as answer:
             return answer.status
+
+    def _goes_too(self, file: File, device: EndpointId) -> bool:
+        return file.is_for_leave and is_going(self._room.topic.access, self.going, device)
 
     def _is_member(self, peer: EndpointId) -> bool:
         return self._room.topic.is_member(peer) and is_entitled(self._room.topic, peer)

@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -53,6 +53,61 @@ def wanted_from(peer: EndpointId, topic: Topic, name: bytes, max_bytes: int, tim
     )
 
 
+def answer_without_copy(*, is_coming: bool, may_fetch: bool, failure: Status | None) -> Status | None:
+    """Return the answer about a file that we lack, or None to fetch it. ``failure`` is a recent one."""
+    if is_coming:  # The host or the mirror is getting it.
+        return Status.WANTED
+    return failure if may_fetch else Status.DROPPED
+
+
+def is_busy(askers: Sequence[EndpointId], peer: EndpointId) -> bool:
+    """Return whether a peer must wait for a job. ``askers`` has the peer of each running one."""
+    return len(askers) >= MAX_JOBS or askers.count(peer) >= MAX_JOBS_PER_PEER
+
+
+def make_room(
+    sizes: Collection[int], usage: tuple[int, int], limit: int, records: Iterable[tuple[BlobHash, Held]]
+) -> list[tuple[BlobHash, Held]] | None:
+    """Return the copies in the trash that give way to new ones of these sizes, or None if those do not fit.
+
+    ``usage`` is the number and the size of the present copies.
+    """
+    count, used = usage
+    extra, excess = count + len(sizes) - MAX_SPARES, used + sum(sizes) - limit
+    trash = (
+        (one, held)
+        for one, held in records
+        if held.is_only_spare and len(held.trashed_spare_in) == len(held.spare_in)
+    )
+    going: list[tuple[BlobHash, Held]] = []
+    while max(extra, excess) > 0:
+        if (found := next(trash, None)) is None:
+            return None
+        going.append(found)
+        extra, excess = extra - 1, excess - found[1].size
+    return going if limit else None
+
+
+class DailyDownloads:
+    """Counts the bytes of one day, which begins with the first download after the last day has ended."""
+
+    def __init__(self) -> None:
+        self._ends_at, self._bytes = -inf, 0
+
+    def take(self, size: int, limit: int, now: float) -> bool:
+        """Count a download, unless the day would then have more than half of ``limit``."""
+        if now >= self._ends_at:
+            self._ends_at, self._bytes = now + DAY_S, 0
+        if self._bytes + size > limit // 2:
+            return False
+        self._bytes += size
+        return True
+
+    def give_back(self, size: int) -> None:
+        """Stop counting what was not downloaded."""
+        self._bytes = max(0, self._bytes - size)
+
+
 class _Job:
     """Checks or fetches one file, and flushes it."""
 
@@ -70,7 +125,7 @@ class Spares:
         self._site, self._tasks, self._transfers = site, tasks, site.blobs.transfers
         self._jobs: dict[tuple[TopicId, bytes], _Job] = {}
         self._failed: BoundedMap[tuple[EndpointId, bytes], tuple[float, Status]] = BoundedMap(256)
-        self._day_ends_at, self._today_bytes = -inf, 0
+        self._today = DailyDownloads()
         self._reserving = anyio.Lock()
 
     async def hold(self, topic: Topic, peer: EndpointId, name: bytes, size: int | None) -> Status:
@@ -79,17 +134,14 @@ class Spares:
         if (job := self._jobs.get((topic.topic_id, name))) is None:
             job = _Job(topic, peer, name)
             until, failure = self._failed.get((peer, name), (-inf, Status.UNKNOWN))
-            if not self._held(job):
-                if topic.keys and self._transfers.is_receiving(job.hash):
-                    return Status.WANTED  # The host or the mirror is getting it.
-                if size is None:
-                    return Status.DROPPED
-                if anyio.current_time() < until:
-                    return failure
-            if (
-                len(self._jobs) >= MAX_JOBS
-                or Counter(x.peer for x in self._jobs.values())[peer] >= MAX_JOBS_PER_PEER
-            ):
+            answer = answer_without_copy(
+                is_coming=topic.keys is not None and self._transfers.is_receiving(job.hash),
+                may_fetch=size is not None,
+                failure=failure if anyio.current_time() < until else None,
+            )
+            if answer is not None and not self._held(job):
+                return answer
+            if is_busy([one.peer for one in self._jobs.values()], peer):
                 return Status.WANTED
             self._jobs[topic.topic_id, name] = job
             self._tasks.start_soon(self._run, job, size)
@@ -137,12 +189,9 @@ class Spares:
         return True
 
     async def _fetch(self, job: _Job, size: int) -> bool:
-        topic, now = job.topic, anyio.current_time()
-        if now >= self._day_ends_at:
-            self._day_ends_at, self._today_bytes = now + DAY_S, 0
-        if self._today_bytes + size > topic.context.config.limits.spare_bytes // 2:
+        topic, cost = job.topic, 0
+        if not self._today.take(size, topic.context.config.limits.spare_bytes, anyio.current_time()):
             return False
-        self._today_bytes, cost = self._today_bytes + size, 0
         try:
             space, coming = await self._site.cache.space(0), sum(x.reserved or 0 for x in self._jobs.values())
             if (
@@ -158,24 +207,16 @@ class Spares:
             cost = size
             raise
         finally:
-            self._today_bytes = max(0, self._today_bytes - size + cost)
+            self._today.give_back(size - cost)
 
     async def _reserve(self, job: _Job, size: int) -> bool:
         """Return whether one more copy fits, for which copies in the trash give way."""
         store, limit = self._transfers.store, job.topic.context.config.limits.spare_bytes
         async with self._reserving:
-            others = {one.hash.hex(): one.reserved for one in self._jobs.values() if one.reserved is not None}
-            others |= {one.hash: one.size for one in list(store.unfinished.values()) if one.is_spare}
-            others.pop(job.hash.hex(), None)
-            count, used = store.spare_usage()
-            extra, excess = count + len(others) + 1 - MAX_SPARES, used + sum(others.values()) + size - limit
-            going: list[tuple[BlobHash, Held]] = []
-            for one, held in store.records() if max(extra, excess) > 0 else ():
-                is_trash = held.is_only_spare and len(held.trashed_spare_in) == len(held.spare_in)
-                if is_trash and max(extra, excess) > 0:
-                    going.append((one, held))
-                    extra, excess = extra - 1, excess - held.size
-            if max(extra, excess) > 0 or not limit:
+            coming = {one.hash.hex(): one.reserved for one in self._jobs.values() if one.reserved is not None}
+            coming |= {one.hash: one.size for one in list(store.unfinished.values()) if one.is_spare}
+            coming[job.hash.hex()] = size
+            if (going := make_room(coming.values(), store.spare_usage(), limit, store.records())) is None:
                 return False
             for one, held in going:
                 for topic in held.trashed_spare_in:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
 
-from kukuri_sidecar.rooms.blobs.records import EVERYBODY, Held
+from kukuri_sidecar.proto.file_handover import File
+from kukuri_sidecar.rooms.blobs.records import EVERYBODY, NO_TOPIC, Held
 from kukuri_sidecar.rooms.room_files.mentions import Named
 from kukuri_sidecar.rooms.room_files.tracker import Tracker
 from kukuri_sidecar.wire.access import TopicAccess
@@ -13,6 +15,32 @@ from kukuri_sidecar.wire.ids import BlobHash, EndpointId
 from kukuri_sidecar.wire.private_files import locks_in
 from kukuri_sidecar.wire.reconcile import Kind
 from kukuri_sidecar.wire.room_files import name_of
+
+
+class Stake(NamedTuple):
+    """Why a file is handed over: it counts for ``unsent``, or a leave waits for it."""
+
+    is_owed: bool
+    is_for_leave: bool
+
+
+class Leave(NamedTuple):
+    """A leave at one moment, with the devices and persons that are ``going`` together with us."""
+
+    going: Collection[bytes]
+    now_ms: int
+
+
+class Naming(NamedTuple):
+    """The position of the newest message or value that names a file, and who may hear of it."""
+
+    position: bytes
+    parties: frozenset[bytes] | None
+
+
+def is_ours(held: Held, topic: str) -> bool:
+    """Return whether we hold a file for a topic, or have added it for everybody."""
+    return topic in held.all_topics or is_owed(held, NO_TOPIC, is_written=True)
 
 
 def is_owed(held: Held, topic: str, *, is_written: bool) -> bool:
@@ -33,23 +61,69 @@ def is_settled(named: Named, access: TopicAccess, now_ms: int) -> bool:
     return bool(named.member and named.member.is_recent(now_ms) and not access.has_gone(named.member.holder))
 
 
-def parties_of(room: Tracker, blob_hash: BlobHash, positions: Sequence[bytes]) -> frozenset[bytes] | None:
-    """Return the persons between whom these messages have passed a file; None if it is for all members."""
-    access, persons = room.topic.access, set[bytes]()
-    if not (access.has_persons and room.history and positions):
+def is_going(access: TopicAccess, going: Collection[bytes], device: EndpointId) -> bool:
+    """Return whether a device, or its person, is among those ``going``."""
+    return device in going or access.person_of(device) in going
+
+
+def stake_in(named: Named, held: Held, topic: str, access: TopicAccess, leave: Leave | None) -> Stake | None:
+    """Return None for a file that needs no work."""
+    is_for_leave = False
+    if leave and is_at_stake(held, topic, access, is_added=named.is_added):
+        loses_holder = named.member is not None and is_going(access, leave.going, named.member.holder)
+        is_for_leave = loses_holder or not is_settled(named, access, leave.now_ms)
+    stake = Stake(is_owed(held, topic, is_written=named.is_written), is_for_leave)
+    return stake if is_for_leave or (stake.is_owed and not named.member) else None
+
+
+def file_of(
+    named: Named, naming: Naming, stake: Stake, access: TopicAccess, now_ms: int, *, is_encrypted: bool
+) -> File | None:
+    """Return what the core is to offer, or None for a private file that has lost its receiver."""
+    parties = frozenset(access.own_persons) if naming.parties is None and is_encrypted else naming.parties
+    if has_lost_receiver(access, parties):
         return None
-    for position in positions:
-        for row in room.history.store.rows(Kind.MESSAGE, position, position + b"\0", 1):
-            if (envelope := parse_envelope(row.content)) is None:
-                continue
-            if (payload := access.open(envelope)) is None:
-                opened = access.open_private(envelope)
-                persons.update((opened.to_person, opened.other_person) if opened else ())
-            elif lock := locks_in(payload).get(name_of(blob_hash, is_collection=False)):
-                persons.update((lock.person, access.person_of(envelope.author) or lock.person))
-            else:
-                return None
-    return frozenset((*persons, *access.own_persons))
+    return File(
+        named.hash,
+        naming.position,
+        stake.is_owed,
+        stake.is_for_leave,
+        may_expire=named.entry is None,
+        member=named.member.holder if named.member else None,
+        keeper=named.keeper.holder if named.keeper else None,
+        is_recent=not (stake.is_for_leave and named.keeper) or named.keeper.is_recent(now_ms),
+        parties=parties,
+    )
+
+
+def naming_of(room: Tracker, named: Named) -> Naming | None:
+    """Read the messages that name a file. Return None if all have expired, and no value names it."""
+    messages = [one for one in named.messages if not room.has_dropped(one)]
+    if named.entry:
+        return Naming(max((*messages, named.entry)), None)
+    if not messages or room.history is None:
+        return None
+    store = room.history.store
+    contents = (row.content for one in messages for row in store.rows(Kind.MESSAGE, one, one + b"\0", 1))
+    return Naming(max(messages), parties_of(room.topic.access, named.hash, contents))
+
+
+def parties_of(
+    access: TopicAccess, blob_hash: BlobHash, messages: Iterable[bytes]
+) -> frozenset[bytes] | None:
+    """Return the persons between whom these messages have passed a file; None if it is for all members."""
+    if not access.has_persons:
+        return None
+    persons = set(access.own_persons)
+    for envelope in filter(None, map(parse_envelope, messages)):
+        if (payload := access.open(envelope)) is None:
+            opened = access.open_private(envelope)
+            persons.update((opened.to_person, opened.other_person) if opened else ())
+        elif lock := locks_in(payload).get(name_of(blob_hash, is_collection=False)):
+            persons.update((lock.person, access.person_of(envelope.author) or lock.person))
+        else:
+            return None
+    return frozenset(persons)
 
 
 def is_party(access: TopicAccess, parties: frozenset[bytes] | None, device: EndpointId) -> bool:

@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.rooms.blobs.records import Held
 from kukuri_sidecar.rooms.blobs.store import Store
 from kukuri_sidecar.rooms.room_files.index import Index
 from kukuri_sidecar.rooms.room_files.mentions import Mentions, Named
+from kukuri_sidecar.rooms.room_files.scanner import Cursors
 from kukuri_sidecar.rooms.room_files.stakes import is_at_stake, is_settled
 from kukuri_sidecar.wire.access import TopicAccess
-from kukuri_sidecar.wire.ids import BlobHash, TopicId
+from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.room_files import ENTRY, MESSAGE
 
 
@@ -24,7 +26,7 @@ class Stores(NamedTuple):
 
 
 async def has_last_copy(index: Index, store: Store, topic_id: TopicId, stores: Stores, now_ms: int) -> bool:
-    """Unless the index has seen all that is stored, any own file may be named."""
+    """Return whether a file would be lost, or the index cannot tell."""
     topic, access = topic_id.hex(), stores.access
     held = {
         one: record for one, record in store.records() if is_at_stake(record, topic, access, is_added=True)
@@ -36,14 +38,17 @@ async def has_last_copy(index: Index, store: Store, topic_id: TopicId, stores: S
         cursors, rows = await mentions.run(lambda: (mentions.cursors(), mentions.look(list(held))))
     except StorageError:
         return True
+    return any(is_lost(held[one], rows.get(one), topic, stores, cursors, now_ms) for one in held)
+
+
+def is_lost(
+    held: Held, named: Named | None, topic: str, stores: Stores, cursors: Cursors, now_ms: int
+) -> bool:
+    """Unless the index's ``cursors`` have passed all that is stored, any own file may be named."""
     is_read = cursors[MESSAGE] >= stores.last_message and cursors[ENTRY] >= stores.last_write
+    if is_read and not (named and (named.entry or max(named.messages) >= stores.floor)):
+        return False
     was_followed = any(cursors.values())
-
-    def is_lost(blob_hash: BlobHash, named: Named | None) -> bool:
-        if is_read and not (named and (named.entry or max(named.messages) >= stores.floor)):
-            return False
-        is_added = named.is_added if named else not was_followed
-        is_safe = named is not None and is_settled(named, access, now_ms)
-        return not is_safe and is_at_stake(held[blob_hash], topic, access, is_added=is_added)
-
-    return any(is_lost(one, rows.get(one)) for one in held)
+    is_added = named.is_added if named else not was_followed
+    is_safe = named is not None and is_settled(named, stores.access, now_ms)
+    return not is_safe and is_at_stake(held, topic, stores.access, is_added=is_added)
