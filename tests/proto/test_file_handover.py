@@ -154,7 +154,7 @@ def test_a_new_neighbour_or_a_waiting_host_ends_the_pause(event):
 
 @pytest.mark.parametrize("keeper", [None, KEEPER], ids=["unsent", "kept"])
 def test_naming_a_refused_file_again_asks_nothing(keeper):
-    room = Room(refuses)
+    room = Room(lambda peer, *_: HELD if peer == KEEPER else DROPPED, keepers=[keeper] if keeper else [])
     room.put(0, keeper=keeper)
     room.run(1_000)
     room.asked.clear()
@@ -450,6 +450,7 @@ def test_an_answer_from_before_a_leave_does_not_count_for_it():
     room.put(0)
     (earlier,) = room.poll().values()
     room.put(0, is_for_leave=True)
+    room.reply(earlier, HELD)
     assert list(room.poll()) == [(BEN, "keep", 0)]
     room.reply(earlier, HELD)
     assert (room.unsent, room.poll(), room.core.deadline) == ({0}, {}, inf)
@@ -585,6 +586,31 @@ def test_a_timed_try_goes_on_where_the_last_one_has_ended(fields):
     assert [number for *_, number in room.asked_in(60)] == list(range(1, 3 * PARALLEL_OFFERS + 1))
 
 
+@table("event, is_at_once", {"a timed try": (None, False), "a new neighbour": ("stir", True)})
+def test_a_refused_file_comes_again_after_those_that_had_no_turn(event, is_at_once):
+    room = Room(refuses, refusals=TokenBucket(1e-9, 0))
+    room.put(0, is_new=False)
+    room.run(1)
+    room.put(1, is_new=False)
+    room.answer = takes
+    if event:
+        getattr(room.core, event)(room.now)
+    room.run(FIRST_PAUSE_S)
+    assert room.unsent == (set() if is_at_once else {0})
+    room.run(60)
+    assert not room.unsent
+
+
+def test_a_try_does_not_offer_a_file_about_which_its_reader_is_being_asked():
+    room = Room(refuses)
+    room.put(0)
+    room.run(1)
+    room.core.opened(hash_of(0), CEM, room.now)
+    assert list(room.poll()) == [(CEM, "keep", 0)]
+    room.core.stir(room.now)
+    assert not room.poll()
+
+
 # --- a keeper's oldest file --------------------------------------------------------------------------------
 
 
@@ -685,3 +711,10 @@ def test_a_file_that_its_keeper_drops_during_an_offer_is_not_offered_twice():
     room.put(0, keeper=KEEPER)
     room.reply(room.poll()[KEEPER, "status", 0], DROPPED)
     assert (room.unsent, room.poll()) == ({0}, {})
+
+
+def test_a_keeper_that_has_said_held_is_asked_only_for_its_oldest_file():
+    room = Room(None, keepers=(KEEPER,), members=())
+    room.put(0, 1)
+    room.reply(room.poll()[KEEPER, "status", 0], HELD)
+    assert len(room.core.poll(room.now)) == 1
