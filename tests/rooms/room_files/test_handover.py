@@ -12,6 +12,7 @@ from kukuri_sidecar.rooms.room_files import handover, holders
 from kukuri_sidecar.rooms.room_files.freeing import Freeing
 from kukuri_sidecar.rooms.room_files.mentions import Mentions
 from kukuri_sidecar.rooms.room_files.room import RETRY_S
+from kukuri_sidecar.rooms.room_files.unjoined import Stores
 from kukuri_sidecar.wire.room_files import Status
 from sim.family import founder
 from sim.safe_files import add, announce, away, is_sent, keeper_of, opens, put, share, states
@@ -75,6 +76,16 @@ async def test_the_host_is_shown_the_file_that_is_being_sent_and_then_the_newest
     )
     assert (second.hash.hex(), *second[1:]) == (newest["hash"], 2, 0, "waiting")
     assert await opening
+
+
+@in_town
+async def test_a_file_is_as_new_as_the_newest_message_or_value_that_names_it(town):
+    ada = await founder(town)
+    first, second = await share(ada), await share(ada)
+    for file, name in ((first, announce), (second, lambda *_: put(ada, "logo", second)), (first, announce)):
+        await sleep(1)
+        await name(ada, file)
+        assert next(iter(await states(ada))) == file["hash"]
 
 
 @in_town
@@ -335,6 +346,18 @@ async def test_a_leave_waits_for_no_file_that_has_gone_from_its_path(town):
     assert not await may_leave(ada)
     path.unlink()
     assert await may_leave(ada)
+
+
+@in_town
+async def test_one_named_file_among_others_is_a_last_copy(town):
+    ada = await founder(town)
+    topic, files = topic_of(ada), node_of(ada).room_files
+    for make, is_last in ((add, False), (share, True)):
+        await make(ada)
+        await sleep(1)
+        assert (
+            await inside(ada, files.has_last_copy(topic.topic_id, Stores(topic.access, 0, 0, b""))) == is_last
+        )
 
 
 @in_town
