@@ -82,10 +82,11 @@ async def test_no_copy_is_fetched_for_a_hidden_person_or_before_the_room_is_read
 @in_town
 async def test_a_member_of_a_public_topic_fetches_nothing_and_promises_nothing(town):
     ada, ben = await room_of_two(town)
-    (file,) = await shared(ada, 1)
-    assert await hold(ben, ada, file, fetch=True) == "dropped"
-    assert await opens(ben, file)
-    assert await hold(ben, ada, file) == "held"
+    files = [*await shared(ada, 1), await add(ada)]
+    for file in files:  # It does not look whether anything names the file.
+        assert await hold(ben, ada, file, fetch=True) == "dropped"
+        assert await opens(ben, file)
+        assert await hold(ben, ada, file) == "held"
     assert (await ben.call("topic.leave", remove_blobs=True))["reasons"] == []
 
 
@@ -132,6 +133,9 @@ async def test_no_receipt_is_given_once_a_leave_has_begun(town, monkeypatch):
     assert await answer(files[2], RoomHandover, "relied_on") == ("dropped", True)
     topic.is_leaving = True
     assert await hold(ben, ada, await add(ada)) == "dropped"
+    topic.is_leaving = False
+    monkeypatch.setattr(RoomHandover, "relied_on", lambda *_, **__: ben.call("topic.leave", forget=False))
+    assert await hold(ben, ada, files[2]) == "dropped"
 
 
 @table(

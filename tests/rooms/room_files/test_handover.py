@@ -2,6 +2,7 @@
 
 from asyncio import ensure_future, sleep
 from base64 import b64encode
+from functools import partial
 
 import pytest
 
@@ -15,7 +16,7 @@ from kukuri_sidecar.rooms.room_files.room import RETRY_S
 from kukuri_sidecar.rooms.room_files.unjoined import Stores
 from kukuri_sidecar.wire.room_files import Status
 from sim.family import founder
-from sim.safe_files import add, announce, away, is_sent, keeper_of, opens, put, share, states
+from sim.safe_files import add, announce, away, is_sent, keeper_of, member, opens, put, share, states
 from sim.town.power import Power
 from sim.town.town import in_town
 
@@ -161,24 +162,42 @@ async def test_only_rooms_with_files_are_followed_and_only_until_they_are_left(t
     assert await states(ada) == {file["hash"]: "alone"}
 
 
+async def is_asked_after_download(device, questions, file, peer):
+    await sleep(1)
+    with device.laptop._running():
+        node_of(device).blobs.transfers.uploads.on_served(bytes.fromhex(file["hash"]), peer)
+    await questions.during(0.1)
+    return (peer, "keep") in [(one.peer, one.kind) for one in questions]
+
+
 @in_town
 async def test_a_download_brings_a_question_only_to_a_member_that_stays(town, questions):
     ada, ben = await pair(town)
     keeper = await keeper_of(town, ada)
     questions.answer_with(None)
-    file = await share(ada)
-
-    async def is_asked(peer):
-        await sleep(1)
-        with ada.laptop._running():
-            node_of(ada).blobs.transfers.uploads.on_served(bytes.fromhex(file["hash"]), peer)
-        await questions.during(0.1)
-        return (peer, "keep") in [(one.peer, one.kind) for one in questions]
-
-    peers = node_of(ben).endpoint_id, node_of(keeper).endpoint_id, bytes(32)
-    assert [await is_asked(one) for one in peers] == [True, False, False]
+    is_asked = partial(is_asked_after_download, ada, questions, await share(ada))
+    peers = node_of(ben).endpoint_id, node_of(keeper).endpoint_id
+    assert [await is_asked(one) for one in peers] == [True, False]
     assert not await may_leave(ada, ben)
     assert not await is_asked(peers[0])
+
+
+@in_town
+async def test_a_download_brings_no_question_to_a_peer_that_has_not_shown_the_key(town, questions):
+    ada, _ = await room_of_two(town, **town.new_room())
+    questions.answer_with(None)
+    assert not await is_asked_after_download(ada, questions, await share(ada), bytes(32))
+
+
+@in_town
+async def test_a_file_whose_holder_is_removed_goes_to_another_member_unasked(town, questions):
+    ada, ben, file = await with_spare(town)
+    cem = await member(town, ada)
+    questions.answer_with(None)
+    await ada.call("group.remove", endpoint_id=ben.laptop.id)
+    assert file["hash"] in await questions.during(1)
+    assert {one.peer.hex() for one in questions} == {cem.laptop.id}
+    assert not await is_asked_after_download(ada, questions, file, node_of(ben).endpoint_id)
 
 
 @in_town
@@ -233,13 +252,17 @@ async def test_a_failing_index_is_read_again_after_a_pause(town, questions, monk
     monkeypatch.setattr(Mentions, method, failing)
     await ada.laptop.start()
     assert file["hash"] in await questions.during(4 * RETRY_S)
-    assert len(failures) < 20
+    count = len(failures)
+    await sleep(30)
+    assert len(failures) == count < 20, "once it has been read, no try reads it again"
 
 
 @in_town
 async def test_while_a_room_cannot_be_read_any_file_added_there_may_be_named(town, monkeypatch):
     ada, ben = await pair(town)
     assert await opens(ben, await add(ada))
+    other = await ada.laptop.join(topic="other", **town.new_room())
+    await ada.laptop.call("blob.add", topic_id=other, data_b64="AAAA")
     assert await is_sent(ada)
     monkeypatch.setattr(Freeing, "catch_up", lambda *_: sleep(0, False))
     assert [await is_sent(one, 0) for one in (ada, ben)] == [False, True]
@@ -301,6 +324,8 @@ async def test_a_leave_relies_on_a_recent_receipt_unless_its_giver_denies_it_or_
     began = town.now
     assert await may_leave(ada)
     assert town.now - began < 1.5
+    questions.answer_with(Status.UNKNOWN)
+    assert await may_leave(ada)
     questions.answer_with(Status.HELD)
     assert not await may_leave(ada, ben)
     assert await may_leave(ada)
@@ -319,6 +344,17 @@ async def test_a_leave_waits_for_the_first_neighbour_and_hears_of_its_receipt_at
     questions.answer_with(Status.HELD)
     assert not topic_of(ada).join.neighbors
     assert await may_leave(ada)
+
+
+@in_town
+async def test_a_leave_gives_a_member_time_to_hear_of_an_old_file(town, questions):
+    _, ben, _ = await with_spare(town)
+    await sleep(10)
+    questions.answer_with(Status.UNKNOWN)
+    leaving = ensure_future(may_leave(ben))
+    await sleep(1)
+    questions.answer_with(Status.HELD)
+    assert await leaving
 
 
 @in_town
