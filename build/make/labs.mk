@@ -106,11 +106,11 @@ sim-dht: $(CAN_TEST) ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core 
 	@$< $(@D) || echo "parsers will be fuzzed on CPython, at a fifth of the speed"
 
 ##@ Tests
-mutants: $(CAN_TEST) $(TINYBASE) $(DHT_JS) .cache/iroh-wheels/.ready ## [ONLY="backup freed"] [DRAW=50 IN="node/dht proto/dht" SEED=7]: put listed or random faults into the program: does make test notice each?
+mutants: $(CAN_TEST) $(TINYBASE) $(DHT_JS) .cache/iroh-wheels/.ready ## [ONLY="backup freed"] [DRAW=50 IN="node/dht proto/dht" SEED=7]: put listed or random faults into the program: do the tests notice each?
 	PYTHONPATH=tests $(PY) -m $(if $(DRAW),mutants.draw --count $(DRAW) $(SEED:%=--seed %) $(IN),mutants.report $(ONLY)) $(ARGS)
 
-reach: $(CAN_TEST) $(TINYBASE) $(DHT_JS) ## FILE=rooms/groups/hiding.py[:LINE]: the tests that run this source; the first call takes as long as make test
+reach: $(CAN_TEST) $(TINYBASE) $(DHT_JS) ## FILE=rooms/groups/hiding.py[:LINE]: the tests that run this source; the first call takes as long as both tiers
 	@PYTHONPATH=tests $(PY) -m mutants.reach "$(FILE)" $(ARGS)
 
-guards: $(CAN_TEST) $(TINYBASE) ## [ARGS="rooms/groups --diff main"] [ARGS="--kept --drop 60"]: the checks that never refuse anything in make test
+guards: $(CAN_TEST) $(TINYBASE) ## [ARGS="rooms/groups --diff main"] [ARGS="--kept --drop 60"]: the checks that never refuse anything in the two tiers
 	PYTHONPATH=tests $(PY) -m mutants.guards $(ARGS)

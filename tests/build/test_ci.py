@@ -19,7 +19,7 @@ from peers.launcher import ROOT
 pytestmark = pytest.mark.needs("bash", "make")
 OTHER_BUILDS = ("app-test", "app-deb", "portable", "sendme", "dumbpipe")
 TURNS = re.search(r"^turns=\((.+)\)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)[1].split()
-CORE = ["check docs", "test", "test-last-release"]
+CORE = ["check docs", "test", "test-last-release", "test-rest"]
 
 
 @pytest.fixture
@@ -56,7 +56,9 @@ def test_the_counter_adds_each_turn_to_the_core(ci):
     assert ci("peer") == (2, [])
 
 
-@pytest.mark.parametrize("failing", ["test", "test-long", "rust", "windows", "freeze-with", "plugin-test"])
+@pytest.mark.parametrize(
+    "failing", ["test", "test-rest", "test-long", "rust", "windows", "freeze-with", "plugin-test"]
+)
 def test_a_failed_stage_fails_the_run_also_in_the_background(ci, failing):
     assert ci("all", failing=failing)[0] == 1
 

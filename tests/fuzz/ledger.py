@@ -24,7 +24,7 @@ HEAD = """\
 together. A case is one input, as libFuzzer or our own loop counted it. Guided ones were made by atheris,
 which sees what they reach; the others change the same inputs blindly, at several times the speed: on PyPy
 where there is one and the parser is pure Python, else on CPython. Time is the processor's; growth that of
-memory after the first tenth of the longest run. Found are inputs that broke the target once; `make test`
+memory after the first tenth of the longest run. Found are inputs that broke the target once; `make test-rest`
 replays them. Code is a mark of all files that the target's first inputs run through, the libraries for QUIC
 and WebSockets included: when one changes, but for comments, the row starts again.
 

@@ -1,4 +1,4 @@
-"""One summary for the runs of pytest that make up `make test`: `summary.py FOLDER`."""
+"""One summary for the runs of pytest that make up a command such as `make test`: `summary.py FOLDER`."""
 
 import json
 import sys

@@ -22,7 +22,7 @@ def files_with(pattern):
 
 
 def test_every_test_file_is_collected_by_some_command(pytestconfig):
-    """`make test`, `test-long`, `interop` and the commands for `slow` tests share out all that is found."""
+    """The two tiers, `test-long`, `interop` and the commands for `slow` tests share out all that is found."""
     if pytestconfig.option.file_or_dir or pytestconfig.option.ignore or pytestconfig.getoption("lf"):
         pytest.skip("only a run of the whole suite can tell")
     (by_npm,) = re.findall(r"test/\*\S*\.ts", (ROOT / "host-example/tauri/package.json").read_text())

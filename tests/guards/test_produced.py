@@ -15,6 +15,10 @@ IN_LONG_TESTS = {"peer.limit"}  # e2e/test_full_pool.py waits for it
 def test_everything_that_is_declared_was_produced(pytestconfig: pytest.Config) -> None:
     if folder := pytestconfig.option.produced:
         produced.load(folder)
+        if folder.name == "test-rest":
+            if not (first := folder.with_name("test")).exists():
+                pytest.skip("run `make test` first, as only both tiers together can tell")
+            produced.load(first)
     elif not produced.is_whole_run:
         pytest.skip("only a run of the whole suite can tell")
     declared = {str(event.__struct_config__.tag) for event in EVENTS}

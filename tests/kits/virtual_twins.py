@@ -10,7 +10,7 @@ from inspect import Parameter, Signature, isasyncgenfunction, iscoroutinefunctio
 
 import pytest
 
-# Tests with these marks are not in the parallel stage of `make test`, so a twin would save it nothing.
+# Tests with these marks are not in the parallel stage of a tier, so a twin would save it nothing.
 ELSEWHERE = ("alone", "interop", "long", "slow")
 REAL_BY = ("KUKURI_SIDECAR_BIN", "KUKURI_TEST_REAL_STARTS")
 

@@ -1,7 +1,7 @@
-"""`make mutants DRAW=50`: puts random faults into a copy of the program. Does `make test` notice them?
+"""`make mutants DRAW=50`: puts random faults into a copy of the program. Do the two tiers notice them?
 
-Each fault first meets the nearest tests that reach its line. The survivors then go into one whole run
-together, and bisection finds those that have failed it. A survivor may be harmless: judge each yourself.
+Each fault first meets the nearest tests that reach its line. The survivors then meet all such tests
+together, and bisection finds those that have failed one. A survivor may be harmless: judge each yourself.
 """
 
 import argparse
@@ -105,21 +105,26 @@ def try_each(scratch: Path, reach: Reach, faults: Sequence[Fault], workers: int)
 
 
 def try_together(scratch: Path, reach: Reach, faults: Sequence[Fault]) -> list[Fault]:
-    """Return those that survive all of `make test`."""
+    """Return those that survive every test that reaches them."""
+
+    def reaching(some: Sequence[Fault]) -> set[str]:
+        return {name for one in some for name in reach.tests_of(one.file, one.line)}
+
+    if not (tests := sorted(reaching(faults) - reach.failing)):
+        return list(faults)
     copy = Copy(root := scratch / "all", BISECTING_S)
     with planted(root, faults):
-        outcomes = run_tests(root, [], scratch / "records")
-    failing = reach.failing
-    failed = [name for name, one in outcomes.items() if one.has_failed and name not in failing]
+        outcomes = run_tests(root, tests, scratch / "records")
+    failed = [name for name, one in outcomes.items() if one.has_failed]
     failed.sort(key=lambda name: outcomes[name].seconds)
 
     def noticed(some: Sequence[Fault]) -> str | None:
-        reaching = {name for one in some for name in reach.tests_of(one.file, one.line)}
-        return noticed_by(copy, root, some, [name for name in failed if name in reaching])
+        near = reaching(some)
+        return noticed_by(copy, root, some, [name for name in failed if name in near])
 
     found = bisect(faults, noticed)
     for fault, test in found.items():
-        print(f"{fault}\n    {test}, in the whole run", flush=True)
+        print(f"{fault}\n    {test}, among all its tests", flush=True)
     return [one for one in faults if one not in found]
 
 
@@ -130,7 +135,7 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=random.randrange(2**32))
     parser.add_argument("--workers", type=int, default=3, help="copies that run at once")
     parser.add_argument("--only", nargs="+", metavar="FILE:LINE", help="try only these of the drawn faults")
-    parser.add_argument("--nearest", action="store_true", help="leave out the whole run")
+    parser.add_argument("--nearest", action="store_true", help="leave out the other tests")
     options = parser.parse_args()
     faults = draw(source_files(options.paths), options.count, options.seed)
     faults = [one for one in faults if not options.only or f"{one.file}:{one.line}" in options.only]

@@ -1,4 +1,4 @@
-"""`make guards`: lists the early exits that never fire, and the clauses that never decide, in `make test`."""
+"""`make guards`: lists the early exits that never fire, and the clauses that never decide, in both tiers."""
 
 import argparse
 import json
@@ -13,7 +13,7 @@ from collections import Counter
 from pathlib import Path
 
 from mutants.probes import CLAUSE, EXIT, Guard, instrument, without
-from mutants.report import HANG, OF_MAKE_TEST, Copy
+from mutants.report import BOTH_TIERS, HANG, Copy
 from peers.launcher import ROOT
 
 PACKAGE = Path("sidecar/kukuri_sidecar")
@@ -47,7 +47,7 @@ def measure(root: Path, files: list[str], tests: str) -> Found:
     Copy(root, 0)
     (log := root / "probes.log").touch()
     guards = instrument(root / PACKAGE, files, log)
-    line = [sys.executable, "-m", "pytest", "-q", "--tb=no", "-rfE", "-m", OF_MAKE_TEST, *shlex.split(tests)]
+    line = [sys.executable, "-m", "pytest", "-q", "--tb=no", "-rfE", "-m", BOTH_TIERS, *shlex.split(tests)]
     env = os.environ | {"PYTHONPATH": str(root / "sidecar"), "KUKURI_TEST_GUARD": "1"}
     if subprocess.run(line, cwd=root, env=env, stdout=sys.stderr).returncode > 1:
         sys.exit("the tests did not run to their end")
@@ -74,9 +74,7 @@ def drop(copy: Copy, found: Found, count: int, rng: random.Random) -> None:
     for guard, tests in drawn:
         chosen = [f"../{one}" for one in sorted(filter(None, tests), key=breadth.get)[:MOST_TESTS]]
         source = (ROOT / PACKAGE / guard.file).read_text("utf-8")
-        test = copy.noticed_by(
-            {"file": guard.file, "old": source, "new": without(guard, source), "tests": chosen}
-        )
+        test = copy.noticed_by({"file": guard.file, "old": source, "new": without(guard, source)}, chosen)
         if test and copy.first_failure(
             chosen if test == HANG else [one for one in chosen if test in one] or chosen
         ):

@@ -1,4 +1,4 @@
-"""`make reach`: names the tests of `make test` that run a source file or one of its lines, the nearest first.
+"""`make reach`: names the tests of both tiers that run a source file or one of its lines, the nearest first.
 
 The first call runs all tests. Later ones run only the test files that have changed, and follow lines that
 have moved.
@@ -21,7 +21,7 @@ from pathlib import Path
 
 from guards.layout import all_test_files
 from mutants.blocks import Blocks, instrument
-from mutants.report import OF_MAKE_TEST, Copy
+from mutants.report import BOTH_TIERS, Copy
 from peers.launcher import ROOT
 
 PACKAGE = Path("sidecar/kukuri_sidecar")
@@ -88,7 +88,7 @@ def _former_line(former: str, present: str, line: int) -> int:
 
 
 def run_tests(root: Path, arguments: Sequence[str], records: Path, marks: int = 0) -> dict[str, Outcome]:
-    """Run tests of `make test` in a copy of the project, to their end."""
+    """Run tests of both tiers in a copy of the project, to their end."""
     records.mkdir()
     line = [
         sys.executable,
@@ -100,7 +100,7 @@ def run_tests(root: Path, arguments: Sequence[str], records: Path, marks: int = 
         "-p",
         "mutants.recorder",
         "-m",
-        OF_MAKE_TEST,
+        BOTH_TIERS,
     ]
     line += ["-n", "6", "--dist", "loadfile", f"--timeout={HANG_S}", "--timeout-method=signal", *arguments]
     env = os.environ | {

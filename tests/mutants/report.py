@@ -1,4 +1,4 @@
-"""Puts each fault of `faults.toml` into a copy of the program: do the tests of `make test` notice it?"""
+"""Puts each fault of `faults.toml` into a copy of the program: does its test in `make test` notice it?"""
 
 import argparse
 import os
@@ -11,6 +11,7 @@ import sys
 import tempfile
 import time
 import tomllib
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -20,7 +21,7 @@ from peers.launcher import BINARY, ROOT, from_source
 
 LIST = Path(__file__).with_name("faults.toml")
 FAULTS = tomllib.loads(LIST.read_text("utf-8"))
-OF_MAKE_TEST = "not (interop or slow or long)"
+FIRST_TIER, BOTH_TIERS = "first", "not (interop or slow or long)"
 # Python and Node resolve links, so whatever imports the program by a relative path must be a real copy.
 COPIED = ("docs", "host-example", "packages", "rpc-schema", "sidecar", "tests")
 HANG = "a hang"
@@ -30,13 +31,12 @@ def source_of(fault: dict) -> Path:
     return Path("" if fault["file"].startswith("packages/") else "sidecar/kukuri_sidecar", fault["file"])
 
 
-def arguments_of(tests: str) -> list[str]:
+def arguments_of(test: str) -> list[str]:
     """Return the arguments for a pytest that runs in `tests/`."""
-    tests = re.sub(r"(?<!\S)packages/node/", "../packages/node/", tests)
-    file, _, name = tests.partition("::")
-    if file.endswith(".mjs") and name not in ("", "forked", "node"):
-        return [file, f"--node-test={name}"]
-    return shlex.split(tests)
+    if not test.startswith("packages/node/"):
+        return [test]
+    file, _, name = test.partition("::")
+    return [f"../{file}", f"--node-test={name}"]
 
 
 class Copy:
@@ -57,9 +57,9 @@ class Copy:
                 (shutil.copy if path.is_file() else os.symlink)(path, root / path.name)
         (root / "packages/node_modules").symlink_to(ROOT / "packages/node_modules")
 
-    def first_failure(self, tests: str | list[str]) -> str | None:
+    def first_failure(self, tests: list[str], tiers: str = BOTH_TIERS) -> str | None:
         line = [sys.executable, "-m", "pytest", "-qx", "--tb=no", "-rfE", "-p", "no:cacheprovider"]
-        line += ["-m", OF_MAKE_TEST, *(arguments_of(tests) if isinstance(tests, str) else tests)]
+        line += ["-m", tiers, *tests]
         env = os.environ | {"PYTHONPATH": str(self._root / "sidecar"), "PYTHONDONTWRITEBYTECODE": ""}
         env |= {"KUKURI_TEST_GUARD": "1"}
         env.pop("KUKURI_SIDECAR_BIN", None)
@@ -78,20 +78,20 @@ class Copy:
             log.seek(0)
             output = log.read()
         failed = re.search(r"^(?:FAILED|ERROR) (\S+::[^\s\[]+)", output, re.MULTILINE)
-        if not isinstance(tests, str):  # A dropped guard may break what a test file builds on import.
+        if tiers == BOTH_TIERS:  # A dropped guard may break what a test file builds on import.
             failed = failed or re.search(r"^ERROR (\S+\.py) ", output, re.MULTILINE)
         if run.returncode and not failed:
             raise ValueError(f"{tests} cannot run:\n{output}")
         return failed and failed[1]
 
-    def noticed_by(self, fault: dict) -> str | None:
+    def noticed_by(self, fault: dict, tests: list[str], tiers: str = BOTH_TIERS) -> str | None:
         file = self._root / source_of(fault)
         sound = file.read_text("utf-8")
         if fault["old"] not in sound:
             raise ValueError(f"{fault['file']} no longer has {fault['old']!r}: update the fault")
         rewrite(file, sound.replace(fault["old"], fault["new"]))
         try:
-            return self.first_failure(fault["tests"])
+            return self.first_failure(tests, tiers)
         finally:
             rewrite(file, sound)
 
@@ -103,12 +103,11 @@ def rewrite(file: Path, text: str) -> None:
         cache.unlink()
 
 
-def control_runs(faults: dict, found: dict[str, str]) -> list[str]:
-    """Return the runs that must pass without a fault. A hang counts only if its tests then end in time."""
-    apart = {name for name, test in found.items() if test == HANG or ".mjs::" in test}
-    others = sorted({found[name] for name in found.keys() - apart})
-    batches = [" ".join(others[at : at + 10]) for at in range(0, len(others), 10)]
-    return batches + sorted({faults[name]["tests"] for name in apart})
+def control_runs(tests: Iterable[str]) -> list[list[str]]:
+    """Return the runs that must pass without a fault."""
+    runs = [*map(arguments_of, sorted(set(tests)))]
+    plain = [one[0] for one in runs if len(one) == 1]
+    return [plain[at : at + 20] for at in range(0, len(plain), 20)] + [one for one in runs if len(one) > 1]
 
 
 def main() -> int:
@@ -125,17 +124,17 @@ def main() -> int:
     }
     idle: SimpleQueue[Copy] = SimpleQueue()
 
-    def in_a_copy(method, argument) -> str | None:
+    def in_a_copy(method, *arguments) -> str | None:
         copy = idle.get()
         try:
-            return method(copy, argument)
+            return method(copy, *arguments, FIRST_TIER)
         finally:
             idle.put(copy)
 
     def report(name: str) -> str | None:
         began = time.monotonic()
         try:
-            test = in_a_copy(Copy.noticed_by, faults[name])
+            test = in_a_copy(Copy.noticed_by, faults[name], arguments_of(faults[name]["test"]))
         except (ValueError, FileNotFoundError) as error:
             print(f"{name}: NOT TRIED: {error}", flush=True)
             return None
@@ -146,7 +145,7 @@ def main() -> int:
         for number in range(min(options.workers, len(faults))):
             idle.put(Copy(Path(scratch, str(number)), options.limit))
         found = {name: test for name, test in zip(faults, pool.map(report, faults), strict=True) if test}
-        controls = control_runs(faults, found)
+        controls = control_runs(faults[name]["test"] for name in found)
         if broken := [*filter(None, pool.map(lambda one: in_a_copy(Copy.first_failure, one), controls))]:
             sys.exit(f"also without a fault: {', '.join(broken)}")
     print(f"{len(found)} of {len(faults)} faults are noticed")

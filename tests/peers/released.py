@@ -40,7 +40,7 @@ def folder_of() -> Path:
 def command(frozen: bool = False) -> tuple[str, ...]:
     """Return the command that starts the release, which is set up on first use."""
     if os.environ.get("KUKURI_TEST_NO_RELEASES"):
-        raise RuntimeError("a release needs git history, which make test does without: mark this test long")
+        raise RuntimeError("a release needs git history, which the two tiers do without: mark this test long")
     CACHE.mkdir(parents=True, exist_ok=True)
     with locked(CACHE / "lock"):
         if not FOLDER.exists():

@@ -162,7 +162,7 @@ def test_the_plugin_is_recognised(tmp_path, case):
 
 
 def test_a_server_with_the_plugins_mark_is_refused():
-    """`make test` installs no Vite; the long tests show that the real one has this mark."""
+    """`make test-rest` installs no Vite; the long tests show that the real one has this mark."""
 
     class Marked(Hello):
         def do_GET(self):

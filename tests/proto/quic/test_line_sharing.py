@@ -18,6 +18,7 @@ def test_our_own_flows_do_not_take_each_other_for_rivals(bits_per_s, most_s):
     assert transfer(bits_per_s, 0.1, 4, 60, flows=THREE, apart_s=4).queue_s < most_s
 
 
+@pytest.mark.rest
 # A latecomer takes the queue for distance, until a drain has corrected that.
 @pytest.mark.parametrize("seconds", [40, *slow(240)])
 def test_three_downloads_keep_a_deep_buffer_short(seconds):
