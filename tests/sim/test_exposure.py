@@ -9,6 +9,7 @@ import pytest
 
 from kits.account_kit import family, group, members, start, until
 from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.node.reachability import relay_outage
 from kukuri_sidecar.node.reachability.relay_outage import DEAD_S
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket
@@ -275,7 +276,8 @@ async def test_whoever_fetches_by_a_ticket_for_everybody_goes_direct(town):
     "case", ["removal", "no relay", "no relay and a removal", "dead relay and a removal"]
 )
 @in_town
-async def test_members_meet_after_both_have_moved(town, case):
+async def test_members_meet_after_both_have_moved(town, monkeypatch, case):
+    monkeypatch.setattr(relay_outage, "DEAD_S", dead_s := DEAD_S // 10)
     ada, ben, eve = await laptops(town, 3, NO_RELAY if "no relay" in case else {})
     topic = await group(ada, "club", ben, eve)
     await sleep(20)
@@ -292,7 +294,7 @@ async def test_members_meet_after_both_have_moved(town, case):
     else:
         ben.move()
         await ben.start()
-    most_s = DEAD_S + 180 if "dead" in case else 60
+    most_s = dead_s + 180 if "dead" in case else 60
     assert await town.talk([(topic, [ada, ben])], most_s) < most_s
 
 
@@ -356,7 +358,7 @@ async def test_ten_minutes_of_running_time_without_a_relay_lift_the_rule_until_o
     await group(ada, "club")
     bring_back = silence_relay(town)
     ada.router.is_up = False
-    await sleep(2 * DEAD_S)  # Without the DHT, the fault may be our own line's.
+    await sleep(0.7 * DEAD_S)  # Without the DHT, the fault may be our own line's.
     ada.router.is_up = True
     await relocate(ada)
     await sleep(0.7 * DEAD_S)

@@ -18,8 +18,8 @@ from sim.town.town import in_town
 CRAWLING = Line(down_kbit=200, round_trip_s=0.04)
 
 
-async def filled(town):
-    await fill(ada := await founder(town))
+async def filled(town, count=10):
+    await fill(ada := await founder(town), count)
     return ada
 
 
@@ -55,7 +55,7 @@ async def test_a_newcomer_on_a_slow_line_reads_the_groups_value(town):
 
 @in_town
 async def test_a_read_answers_when_its_key_arrives_and_holds_up_no_write(town):
-    ben = await newcomer(town, await filled(town), CRAWLING)
+    ben = await newcomer(town, await filled(town, 20), CRAWLING)
     waiting, began = create_task(refusal_s(town, ben)), town.now
     await sleep(0)
     await ben.call("state.set", key="own", value_b64=BUDGET)

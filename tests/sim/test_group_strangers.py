@@ -11,21 +11,21 @@ from sim.town.system import OURS
 from sim.town.town import in_town
 
 
-async def start(town, program=OURS):
-    """Unlike those of `sim.family`, these devices have the DHT, by which strangers find each other."""
-    device = Device(await town.laptop(program=program).start())
+async def start(town, program=OURS, *, has_dht=True):
+    """Strangers find each other by the DHT. It costs much, so those who only admit them go without."""
+    device = Device(await town.laptop({"enable_dht": has_dht}, program=program).start())
     await sleep(2)
     return device
 
 
 async def founder(town):
-    ada = await start(town)
+    ada = await start(town, has_dht=False)
     ada.topic_id = (await ada.laptop.call("group.create", name="club"))["topic_id"]
     return ada
 
 
-async def guest(town, host, role="member", program=OURS):
-    device, made = await start(town, program), await host.call("topic.invite", role=role)
+async def guest(town, host, role="member", program=OURS, *, has_dht=True):
+    device, made = await start(town, program, has_dht=has_dht), await host.call("topic.invite", role=role)
     device.topic_id = await device.laptop.join(invitation=made["invitation"], presence=None)
     await sleep(5)
     return device
@@ -36,7 +36,7 @@ async def guest(town, host, role="member", program=OURS):
 @in_town
 async def test_members_meet_who_have_not_heard_of_each_other(town, case):
     ada = await founder(town)
-    dan = await guest(town, ada)
+    dan = await guest(town, ada, has_dht=False)
     await ada.call("group.set_role", endpoint_id=dan.laptop.id, role="admin")
     shared = await ada.call("topic.invite", uses=5)
     await sleep(1)
@@ -80,9 +80,9 @@ async def test_members_meet_who_have_not_heard_of_each_other(town, case):
 @in_town
 async def test_members_meet_who_were_admitted_apart_after_a_departure(town, case):
     ada = await founder(town)
-    dan = await guest(town, ada)
+    dan = await guest(town, ada, has_dht=False)
     await ada.call("group.set_role", endpoint_id=dan.laptop.id, role="admin")
-    eve = await guest(town, ada, "keeper" if "keeper" in case else "member")
+    eve = await guest(town, ada, "keeper" if "keeper" in case else "member", has_dht=False)
     if case == "one hears":
         await dan.laptop.quit()
     if case == "keeper is removed":
@@ -113,7 +113,7 @@ async def test_members_meet_who_were_admitted_apart_after_a_departure(town, case
 @in_town
 async def test_the_host_learns_that_an_invitation_has_been_heard_of(town, other):
     ada = await founder(town)
-    dan = await guest(town, ada, other)
+    dan = await guest(town, ada, other, has_dht=False)
 
     async def restart_and_look():
         await ada.laptop.kill()

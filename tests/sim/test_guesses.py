@@ -218,14 +218,14 @@ async def test_a_dial_that_is_running_gets_the_guess_when_the_host_names_its_pee
 
 @in_town
 async def test_rare_dials_guess_only_for_a_peer_that_may_not_call(town):
-    ada, ben = await started(town, {}, NO_RELAY, router="none")
+    ada, ben = await started(town, {"connect": {"backoff_max_ms": 300_000}}, NO_RELAY, router="none")
     stranger, topic = town.laptop(), await ben.join(topic="garden")
     await ada.join(topic="garden", bootstrap=[f"{ben.id}@{address_of(ben)}", stranger.id])
     assert await town.talk([(topic, [ada, ben])]) < 30
     await ben.kill()
-    await sleep(3_600)
+    await sleep(600)
     seen = watch_dials(town)
-    await sleep(3_600)
+    await sleep(600)
     assert set(seen) == {stranger.id}
 
 

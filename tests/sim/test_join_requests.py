@@ -451,7 +451,7 @@ async def test_only_an_active_device_counts_as_having_answered_a_search(town):
 
 @in_town
 async def test_an_account_applies_with_one_device_and_the_others_follow(town):
-    ada, phone, laptop = [await accounts.start(town) for _ in range(3)]
+    ada, phone, laptop = [await start(town) for _ in range(3)]
     await phone.call("account.create")
     await accounts.link(phone, laptop)
     topic, other = await group(ada, "club"), await group(ada, "other")
@@ -473,7 +473,7 @@ async def test_an_account_applies_with_one_device_and_the_others_follow(town):
 
 
 async def two_applicants_of_one_account(town):
-    ada, phone, laptop = [await accounts.start(town) for _ in range(3)]
+    ada, phone, laptop = [await start(town) for _ in range(3)]
     recovery = (await phone.call("account.create"))["recovery"]
     await accounts.link(phone, laptop)
     topic = await group(ada, "club")

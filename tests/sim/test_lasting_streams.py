@@ -28,7 +28,7 @@ async def opened(town, config=None, router="cone"):
 @pytest.mark.parametrize("router", ["cone", "symmetric"])
 @in_town
 async def test_a_stream_outlasts_outages_and_changes_of_address(town, side, router):
-    stream, _ = await opened(town, router=router)
+    stream, _ = await opened(town, WAYS["no DHT"], router)
     laptop = stream.laptops[side]
     changes = {"same": lambda: None, "moved": laptop.move, "new NAT": lambda: laptop.router.restart()}
     for outage_s, change in ((4, "same"), (0, "moved"), (0, "new NAT"), (OUTAGE_S, "same"), (60, "moved")):
@@ -76,7 +76,7 @@ async def test_a_longer_outage_ends_in_a_reset(town, connect, limit_s):
 
 @in_town
 async def test_a_restart_of_either_side_resets_the_old_streams(town):
-    stream, topic_id = await opened(town)
+    stream, topic_id = await opened(town, WAYS["no DHT"])
     for laptop in stream.laptops:
         await laptop.kill()
         await sleep(20)

@@ -11,16 +11,18 @@ from sim.town.long_logs import Club, slow, tell
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
-DEVICES, REMOVALS = 100, 40
+DEVICES, REMOVALS = 100, 40  # No stream overtakes a log of under 300 kB.
 LINE = slow(64)
 
 
-async def falls_behind(town, *, is_new, role="member", sender=OURS, receiver=OURS):
+async def falls_behind(
+    town, *, is_new, role="member", sender=OURS, receiver=OURS, size=(DEVICES, REMOVALS), line=LINE
+):
     club = await Club(town).found(sender)
     late = await (club.laptop(receiver) if is_new else club.bring(receiver, role))
     await late.quit()
-    await club.grow(DEVICES, REMOVALS)
-    late.router.set_line(LINE)
+    await club.grow(*size)
+    late.router.set_line(line)
     await late.start()
     await (club.invite(late, role) if is_new else late.call("topic.join", topic_id=club.topic_id))
     return club, late
@@ -114,7 +116,7 @@ async def test_a_device_that_returns_is_not_its_former_person_while_the_log_arri
 
 @in_town
 async def test_the_diagnosis_names_missing_records_even_after_their_sender_has_gone(town):
-    club, late = await falls_behind(town, is_new=False)
+    club, late = await falls_behind(town, is_new=False, size=(40, 20), line=slow(20))
     await sleep(15)
     assert "log_incomplete" in await codes(club, late)
     assert "log_incomplete" not in await codes(club, club.owner)

@@ -119,14 +119,14 @@ async def share(laptop, topic, data):
 
 @in_town
 async def test_a_fetch_brings_hidden_messages_and_their_files(town):
-    ada, sam = await accounts.start(town), await accounts.start(town)
+    ada, sam = await start(town), await start(town)
     topic = await group(ada, "club", sam)
     opened, _ = await share(sam, topic, b"opened"), await share(sam, topic, b"never opened")
     await ada.call("blob.get", **opened)
     await ada.call("group.remove", topic_id=topic, endpoint_id=sam.id, hide_messages=True)
     await sam.quit()
     await ada.call("account.create")
-    await accounts.link(ada, new := await accounts.start(town))
+    await accounts.link(ada, new := await start(town))
     assert (await new.call("account.fetch", endpoint_id=ada.id))["fetched"] == [topic]
     await ada.quit()
     for wanted in (0, 2):

@@ -8,6 +8,7 @@ import pytest
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.receive_rate_limit import ReceiveRateLimit
 from kukuri_sidecar.proto.history import state_exchange
+from sim.town.host import NO_SERVERS
 from sim.town.town import in_town
 
 SHRINK, COUNT, SIZE = 64, 20, 50_000
@@ -35,7 +36,7 @@ async def write_messages(laptop, topic_id):
 
 
 async def meet(town, write, config=None):
-    ada, ben = await town.laptop().start(), await town.laptop(config).start()
+    ada, ben = [await town.laptop(NO_SERVERS | one, router="none").start() for one in ({}, config or {})]
     await sleep(2)
     topic_id = await ada.join(**town.new_room(), **ROOM)
     await write(ada, topic_id)

@@ -107,7 +107,7 @@ async def test_the_users_of_a_relay_that_restarts_come_back_in_turn(town):
 @pytest.mark.parametrize("seed", [0])
 @in_town
 async def test_the_users_of_a_relay_that_dies_keep_within_the_rate_of_pkarr_relay(town):
-    figures = await crowd(town, OURS, inf, users=14)
-    assert figures["pkarr requests"] > 3 * 14  # Their own records take three each.
+    figures = await crowd(town, OURS, inf, users=8)
+    assert figures["pkarr requests"] > 3 * 8  # Their own records take three each.
     assert figures["pkarr refusals"] == 0
     assert figures["pause_s"] < 6

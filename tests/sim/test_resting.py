@@ -5,6 +5,7 @@ from asyncio import sleep
 import pytest
 
 from kits.cases import slow
+from kukuri_sidecar.node.rendezvous import roster
 from kukuri_sidecar.node.rendezvous.resting import AWAKE_S, FEW_DEVICES, WAKES_BURST
 from sim.town import quiet
 from sim.town.stories import WAYS
@@ -34,7 +35,7 @@ def test_a_quiet_story_keeps_its_time(number):
 
 @pytest.mark.parametrize("is_resting", [True, pytest.param(False, marks=long)])
 @in_town
-async def test_a_recovery_key_finds_a_lone_member_without_the_pkarr_relay(town, is_resting):
+async def test_a_recovery_key_finds_a_lone_member_without_the_pkarr_relay(town, monkeypatch, is_resting):
     owner, heir = (
         town.laptop(),
         town.laptop(WAYS["no pkarr"], program=OURS if is_resting else released_program()),
@@ -44,14 +45,22 @@ async def test_a_recovery_key_finds_a_lone_member_without_the_pkarr_relay(town, 
     await quiet.admit(town, topic_id, owner, ben := town.laptop())
     for one in (owner, ben):
         await one.quit()
-    town.set_time(4.5)
+    speed = 6 if is_resting else 1
+    monkeypatch.setattr(roster, "LISTEN_S", roster.LISTEN_S / speed)
+    town.set_time(4.9 if is_resting else 4.5)
     town.skip_days(2 if is_resting else 0)
     await ben.start()
-    await sleep(2.6 * 3600)  # By then, the roster that he has written is under a key that has ended.
+    if is_resting:
+        await sleep(AWAKE_S + 30)
+        # The DHT forgets the roster that he has written, which would otherwise take hours.
+        town.dht._wide = town.dht._wide.copy(lambda: town.now)
+    else:
+        await sleep(2.6 * 3600)  # By then, the roster that he has written is under a key that has ended.
     assert await quiet.rests(ben) == is_resting
     await heir.start()
     await heir.join(invitation=recovery)
-    assert await quiet.meet(town, topic_id, ben, heir, quiet.BY_ROSTER_S) < quiet.BY_ROSTER_S
+    most_s = quiet.BY_ROSTER_S / speed
+    assert await quiet.meet(town, topic_id, ben, heir, most_s) < most_s
 
 
 @long

@@ -163,7 +163,8 @@ async def test_held_does_not_outlive_the_request_that_it_was_for(town, change):
 @pytest.mark.parametrize(("answer", "away_s"), [("held", 0), ("held", 120), ("busy", 0), ("declined", 0)])
 @in_town
 async def test_a_keeper_that_is_removed_unawares_does_not_keep_an_applicant_to_itself(town, answer, away_s):
-    ada, ben, keeper, eve = [await town.laptop(router="none").start() for _ in range(4)]
+    ada = await town.laptop({"enable_dht": False}, router="none").start()  # She is gone before any search.
+    ben, keeper, eve = [await town.laptop(router="none").start() for _ in range(3)]
     topic = await group(ada, "club", ben)
     await ada.call("group.set_role", topic_id=topic, endpoint_id=ben.id, role="admin")
     await apply(keeper, (await ada.call("topic.invite", topic_id=topic, role="keeper"))["invitation"])
@@ -192,8 +193,9 @@ async def test_a_keeper_that_is_removed_unawares_does_not_keep_an_applicant_to_i
 @pytest.mark.parametrize("answer", ["declined", pytest.param("withdrawn", marks=pytest.mark.long), "held"])
 @in_town
 async def test_only_a_refused_applicants_pauses_grow_beyond_half_an_hour(town, monkeypatch, answer):
-    for name in ("LONGEST_PAUSE_S", "LONGEST_UNANSWERED_S", "LONGEST_REFUSED_S"):  # A day takes too long.
-        monkeypatch.setattr(applicant, name, getattr(applicant, name) / 30)
+    speed = 30 if answer == "held" else 120  # A day takes too long.
+    for name in ("LONGEST_PAUSE_S", "LONGEST_UNANSWERED_S", "LONGEST_REFUSED_S"):
+        monkeypatch.setattr(applicant, name, getattr(applicant, name) / speed)
     ada, eve, calls = await start(town), await start(town), []
     topic = await group(ada, "club")
     await apply(eve, await door(ada, topic))
@@ -208,8 +210,8 @@ async def test_only_a_refused_applicants_pauses_grow_beyond_half_an_hour(town, m
             calls.append(town.now)
 
     ada.on_event = note
-    await sleep(600 if answer == "held" else 12_000)
-    longest_s = (1_800 if answer == "held" else DAY_S) / 30
+    await sleep(600 if answer == "held" else 3_000)
+    longest_s = (1_800 if answer == "held" else DAY_S) / speed
     pauses = [later - earlier for earlier, later in pairwise(calls)]
     assert longest_s / 2 <= pauses[-1] <= max(pauses) <= longest_s + 15
     for cause in (lambda: eve.call("topic.join", topic_id=topic), lambda: restart(eve)):
