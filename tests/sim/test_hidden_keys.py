@@ -171,7 +171,7 @@ async def test_no_file_is_deleted_and_a_mirror_fetches_what_it_has_skipped(town)
         await ada.call("group.remove", topic_id=topic, endpoint_id=person, hide_messages=True)
         async with node(town, data_dir=folder) as late:
             await bring(ada, topic, late, mirror={}, remember=True)
-            await sleep(120)
+            await sleep(60)
             await cached(late, logo)
         await cached(early, avatar, logo)
         await keeps_only(ada, avatar, logo)
@@ -182,7 +182,7 @@ async def test_no_file_is_deleted_and_a_mirror_fetches_what_it_has_skipped(town)
             await cached(late, logo)
             await ada.call("group.unhide", topic_id=topic, endpoint_id=person)
             await cached(late, avatar, logo)
-            await sleep(60)
+            await sleep(30)
             for one in (keeper, new_keeper):
                 assert (
                     len(await one.laptop.sidecar.node.room_files.active.sealed.names(bytes.fromhex(topic)))

@@ -11,7 +11,7 @@ from sim.town.long_logs import Club, slow, tell
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
-DEVICES, REMOVALS = 100, 40  # No stream overtakes a log of under 300 kB.
+DEVICES, REMOVALS = 100, 40  # With much less, no stream overtakes another.
 LINE = slow(64)
 
 
@@ -40,18 +40,23 @@ async def codes(club, laptop):
     return [one["code"] for one in result["findings"]]
 
 
-@pytest.mark.parametrize("is_new", [False, True])
+async def a_member_and_then_a_newcomer_catch_up(town):
+    club, late = await falls_behind(town, is_new=False)
+    await catches_up(club, late)
+    await late.quit()
+    await catches_up(club, await club.invite(await club.laptop(line=LINE)))
+
+
 @in_town
-async def test_the_sender_alone_keeps_the_log_in_order(town, monkeypatch, is_new):
+async def test_the_sender_alone_keeps_the_log_in_order(town, monkeypatch):
     monkeypatch.setattr(Exchange, "_ask_again", lambda *_: None, raising=False)
-    await catches_up(*await falls_behind(town, is_new=is_new))
+    await a_member_and_then_a_newcomer_catch_up(town)
 
 
-@pytest.mark.parametrize("is_new", [False, True])
 @in_town
-async def test_the_receiver_alone_gets_what_was_overtaken(town, monkeypatch, is_new):
+async def test_the_receiver_alone_gets_what_was_overtaken(town, monkeypatch):
     monkeypatch.setattr(Link, "keep_stream", lambda *_: None, raising=False)
-    await catches_up(*await falls_behind(town, is_new=is_new))
+    await a_member_and_then_a_newcomer_catch_up(town)
 
 
 @pytest.mark.long

@@ -73,7 +73,7 @@ async def measure(town: Town, nodes: int, post_count: int, window_s: float = HOU
         for laptop in laptops[1:]:
             await laptop.join(topic_id=TOPIC, bootstrap=[first], **FOREVER)
         news = int(window_s // POST_EVERY_S)
-        phases = {"meeting": await phase(FIRST_S), "idle": await phase(window_s)}
+        phases = {"meeting": await phase(min(FIRST_S, window_s)), "idle": await phase(window_s)}
         phases["with posts"] = await phase(window_s, news)
     for number, laptop in enumerate(laptops):
         due = [(each + len(range(one, news, nodes))) * (one != (number + 1) % nodes) for one in range(nodes)]
