@@ -11,16 +11,18 @@ from sim.town.long_logs import Club, slow, tell
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
-DEVICES, REMOVALS = 100, 40
+DEVICES, REMOVALS = 100, 40  # With much less, no stream overtakes another.
 LINE = slow(64)
 
 
-async def falls_behind(town, *, is_new, role="member", sender=OURS, receiver=OURS):
+async def falls_behind(
+    town, *, is_new, role="member", sender=OURS, receiver=OURS, size=(DEVICES, REMOVALS), line=LINE
+):
     club = await Club(town).found(sender)
     late = await (club.laptop(receiver) if is_new else club.bring(receiver, role))
     await late.quit()
-    await club.grow(DEVICES, REMOVALS)
-    late.router.set_line(LINE)
+    await club.grow(*size)
+    late.router.set_line(line)
     await late.start()
     await (club.invite(late, role) if is_new else late.call("topic.join", topic_id=club.topic_id))
     return club, late
@@ -38,18 +40,23 @@ async def codes(club, laptop):
     return [one["code"] for one in result["findings"]]
 
 
-@pytest.mark.parametrize("is_new", [False, True])
+async def a_member_and_then_a_newcomer_catch_up(town):
+    club, late = await falls_behind(town, is_new=False)
+    await catches_up(club, late)
+    await late.quit()
+    await catches_up(club, await club.invite(await club.laptop(line=LINE)))
+
+
 @in_town
-async def test_the_sender_alone_keeps_the_log_in_order(town, monkeypatch, is_new):
+async def test_the_sender_alone_keeps_the_log_in_order(town, monkeypatch):
     monkeypatch.setattr(Exchange, "_ask_again", lambda *_: None, raising=False)
-    await catches_up(*await falls_behind(town, is_new=is_new))
+    await a_member_and_then_a_newcomer_catch_up(town)
 
 
-@pytest.mark.parametrize("is_new", [False, True])
 @in_town
-async def test_the_receiver_alone_gets_what_was_overtaken(town, monkeypatch, is_new):
+async def test_the_receiver_alone_gets_what_was_overtaken(town, monkeypatch):
     monkeypatch.setattr(Link, "keep_stream", lambda *_: None, raising=False)
-    await catches_up(*await falls_behind(town, is_new=is_new))
+    await a_member_and_then_a_newcomer_catch_up(town)
 
 
 @pytest.mark.long
@@ -114,7 +121,7 @@ async def test_a_device_that_returns_is_not_its_former_person_while_the_log_arri
 
 @in_town
 async def test_the_diagnosis_names_missing_records_even_after_their_sender_has_gone(town):
-    club, late = await falls_behind(town, is_new=False)
+    club, late = await falls_behind(town, is_new=False, size=(40, 20), line=slow(20))
     await sleep(15)
     assert "log_incomplete" in await codes(club, late)
     assert "log_incomplete" not in await codes(club, club.owner)
