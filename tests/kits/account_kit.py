@@ -8,11 +8,18 @@ import msgspec
 from sim.town.stories import WAYS
 from sim.town.system import OURS
 
+DIRECT = WAYS["no DHT"] | WAYS["no relay"]
+
 
 async def start(town, config=WAYS["no DHT"], **options):
     laptop = await town.laptop(config, **options).start()
     await sleep(2)
     return laptop
+
+
+async def start_direct(town, **config):
+    """Start with a public address and no relay, which costs far less."""
+    return await start(town, DIRECT | config, router="none")
 
 
 async def until(read, wanted, patience_s=90):
@@ -62,9 +69,10 @@ async def link(first, second):
     await until(lambda: get(second, "standing"), "active")
 
 
-async def family(town, friend=OURS):
+async def family(town, friend=OURS, *, is_direct=False):
     """Ada has linked her laptop, and both devices are in Ben's group."""
-    ada, laptop, ben = await gather(start(town), start(town), start(town, program=friend))
+    way = {"config": DIRECT, "router": "none"} if is_direct else {}
+    ada, laptop, ben = await gather(*(start(town, program=one, **way) for one in (OURS, OURS, friend)))
     topic = await group(ben, "club", ada)
     recovery = (await ada.call("account.create"))["recovery"]
     await link(ada, laptop)

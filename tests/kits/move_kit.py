@@ -3,7 +3,7 @@
 from asyncio import gather, sleep
 from base64 import b64decode, b64encode
 
-from kits.account_kit import get, group, start
+from kits.account_kit import get, group, start_direct
 
 
 def b64(data):
@@ -31,7 +31,7 @@ async def private(laptop, topic):
 
 
 async def diary(town, notes=1, **options):
-    old, new = await gather(start(town), start(town))
+    old, new = await gather(start_direct(town), start_direct(town))
     topic = await group(old, "diary")
     for number in range(notes):
         await say(old, topic, f"{number:2000}")
@@ -41,7 +41,7 @@ async def diary(town, notes=1, **options):
 
 
 async def befriend(town, old, topic):
-    ben = await start(town)
+    ben = await start_direct(town)
     await ben.call("topic.join", **await old.invite(topic))
     await ben.call("group.wait", topic_id=topic)
     return ben, (await get(old, "rooms"))[0]["person"]

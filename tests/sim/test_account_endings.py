@@ -7,6 +7,7 @@ from base64 import b64decode, b64encode
 import pytest
 
 from kits.account_kit import (
+    DIRECT,
     events,
     family,
     get,
@@ -18,14 +19,13 @@ from kits.account_kit import (
     settings,
     shows,
     standings,
-    start,
+    start_direct,
     start_with_own_key,
     until,
 )
 from kukuri_sidecar.errors import NotPermitted, Removed, UnknownTopic
 from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.rooms.backup.writing import back_up
-from sim.town.stories import WAYS
 from sim.town.town import in_town
 
 
@@ -51,7 +51,7 @@ async def note(laptop):
 
 async def copy_of(town, laptop, folder, *, is_new):
     await laptop.quit()
-    copy = town.laptop(WAYS["no DHT"])
+    copy = town.laptop(DIRECT, router="none")
     back_up(
         laptop._profile,
         folder / "backup",
@@ -68,7 +68,7 @@ async def copy_of(town, laptop, folder, *, is_new):
 
 async def alone(town):
     """Ada has a group of one, and a laptop without its key."""
-    ada, laptop = await start(town), town.laptop(WAYS["no DHT"])
+    ada, laptop = await start_direct(town), town.laptop(DIRECT, router="none")
     await start_with_own_key(laptop)
     notes = await group(ada, "notes")
     recovery = (await ada.call("account.create"))["recovery"]
@@ -80,7 +80,7 @@ async def alone(town):
 
 @in_town
 async def test_a_moment_of_unlocking_opens_what_was_written_to_the_old_laptop(town):
-    ada, laptop, ben = await gather(start(town), start(town), start(town))
+    ada, laptop, ben = await gather(start_direct(town), start_direct(town), start_direct(town))
     club = await group(ben, "club", ada)
     recovery = (await ada.call("account.create"))["recovery"]
     await ben.quit()
@@ -105,11 +105,11 @@ async def test_a_moment_of_unlocking_opens_what_was_written_to_the_old_laptop(to
 @pytest.mark.parametrize("hands_over", [True, False])
 @in_town
 async def test_a_released_device_hands_over_to_one_that_came_by_the_secret(town, hands_over):
-    ada, new, ben, keeper = await gather(*(start(town) for _ in range(4)))
+    ada, new, ben, keeper = await gather(*(start_direct(town) for _ in range(4)))
     club = await group(ben, "club", ada)
     recovery = (await ada.call("account.create", private_messages=hands_over))["recovery"]
     await keeper.call("topic.join", invitation=(await ada.call("account.link", role="keeper"))["link"])
-    await link(ada, lost := await start(town))
+    await link(ada, lost := await start_direct(town))
     await sees(ben, club, [ben], [ada, lost])
     await lost.kill()
     await ada.call("account.remove", endpoint_id=lost.id)
@@ -144,7 +144,7 @@ async def test_the_secret_opens_a_key_after_the_last_device_has_left_while_locke
 
 @in_town
 async def test_the_last_device_names_the_keys_that_go_with_it(town):
-    ada = await start(town)
+    ada = await start_direct(town)
     await ada.call("account.create")
     await ada.call("topic.leave", topic_id=await group(ada, "notes"))
     assert "erased: 'notes'" in (await ada.call("account.leave", discard=True))["note"]
@@ -152,7 +152,7 @@ async def test_the_last_device_names_the_keys_that_go_with_it(town):
 
 @in_town
 async def test_a_removal_in_a_paused_group_has_a_note_until_a_member_has_heard(town):
-    ada, laptop, _, club, _ = await family(town)
+    ada, laptop, _, club, _ = await family(town, is_direct=True)
     await ada.call("topic.leave", topic_id=club, forget=False)
     await ada.call("account.remove", endpoint_id=laptop.id)
     await restart(ada)
@@ -168,7 +168,7 @@ async def test_a_removal_in_a_paused_group_has_a_note_until_a_member_has_heard(t
 @pytest.mark.parametrize("way", ["account", "link", "link before the key", "another's link"])
 @in_town
 async def test_the_second_device_follows_a_new_invitation_with_its_private_messages(town, way):
-    ada, laptop, ben, club, recovery = await family(town)
+    ada, laptop, ben, club, recovery = await family(town, is_direct=True)
     await sees(ben, club, [ben], [ada, laptop])
     await whisper(ada, ada, club, b"old")
     await reads(laptop, club, b"old")
@@ -231,7 +231,7 @@ async def test_a_group_of_one_returns_from_the_backup_of_a_second_device(town, t
 
 @in_town
 async def test_only_groups_that_a_device_could_have_entered_are_pending(town):
-    ada, laptop, new = await gather(start(town), start(town), start(town))
+    ada, laptop, new = await gather(start_direct(town), start_direct(town), start_direct(town))
     recovery = (await ada.call("account.create"))["recovery"]
     await ada.call("topic.leave", topic_id=await group(ada, "before"))
     await link(ada, laptop)
@@ -260,7 +260,7 @@ async def test_a_missing_group_returns_unless_its_log_is_gone_too(town, loss):
 
 @in_town
 async def test_a_group_that_waits_for_a_place_can_be_declined(town):
-    ada, laptop = await gather(start(town), start(town, WAYS["no DHT"] | {"limits": {"topics": 1}}))
+    ada, laptop = await gather(start_direct(town), start_direct(town, limits={"topics": 1}))
     notes, diary = await group(ada, "notes"), await group(laptop, "diary")
     await ada.call("account.create")
     await link(ada, laptop)
@@ -279,7 +279,7 @@ async def test_a_group_that_waits_for_a_place_can_be_declined(town):
 
 @in_town
 async def test_declining_a_group_removes_the_files_of_an_earlier_stay(town):
-    ada, laptop = await gather(start(town), start(town, WAYS["no DHT"] | {"limits": {"topics": 1}}))
+    ada, laptop = await gather(start_direct(town), start_direct(town, limits={"topics": 1}))
     notes = await group(ada, "notes")
     await ada.call("account.create")
     await link(ada, laptop)
@@ -309,7 +309,7 @@ async def test_a_write_of_the_settings_looks_at_no_group(town, monkeypatch):
 @pytest.mark.parametrize("case", ["just started", "friend away", "paused"])
 @in_town
 async def test_the_leave_of_one_who_never_wrote_is_heard_or_has_a_note(town, case):
-    ada, ben = await gather(start(town), start(town))
+    ada, ben = await gather(start_direct(town), start_direct(town))
     club = await group(ben, "club", ada)
     await sleep(5)
     await ada.quit()

@@ -4,7 +4,7 @@ from asyncio import create_task, gather, sleep
 
 import pytest
 
-from kits.account_kit import events, get, link, members, restart, shows, start, until
+from kits.account_kit import events, get, link, members, restart, shows, start_direct, until
 from kits.move_kit import add, b64, befriend, diary, fetch, private, read, say
 from kukuri_sidecar.errors import UnknownMember
 from kukuri_sidecar.proto.group.account import survey
@@ -69,6 +69,7 @@ async def test_a_removal_says_what_may_be_left_behind(town, case):
         ben, ada = await befriend(town, old, topic)
         await say(ben, topic, "psst", person=ada)
     elif case != "offline":
+        await new.call("config.set", patch={"limits": {"spare_bytes": 0}})  # Or the photo may come unasked.
         await say(old, topic, await add(old, topic, b"photo"))
     await link(old, new)
     await until(lambda: note(new), None)
@@ -102,7 +103,7 @@ async def test_a_private_message_from_after_the_handover_comes_only_if_allowed(t
     await gather(old.start(), new.start())
     await until(lambda: private(old, topic), ["psst"])
     if case == "held":
-        await (await start(town)).call("account.join", secret=secret, bootstrap=[old.id])
+        await (await start_direct(town)).call("account.join", secret=secret, bootstrap=[old.id])
         await until(lambda: get(new, "standing"), "held")
     await fetch(new, old, topic, None if hands_over else "not handed over")
     assert await private(new, topic) == (["psst"] if hands_over else [])

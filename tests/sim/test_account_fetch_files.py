@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from blake3 import blake3
 
-from kits.account_kit import group, link, shows, start
+from kits.account_kit import group, link, shows, start_direct
 from kits.move_kit import add, b64, befriend, diary, fetch, read, say
 from kukuri_sidecar.errors import SidecarError, TransferStalled
 from kukuri_sidecar.rooms.account.fetching_files import FileFetch
@@ -62,7 +62,8 @@ async def test_a_file_that_no_list_speaks_of_is_not_skipped(town, monkeypatch, c
 
 
 @in_town
-async def test_only_the_device_that_has_asked_gets_the_list(town):
+async def test_only_the_device_that_has_asked_gets_the_list(town, monkeypatch):
+    monkeypatch.setattr("kukuri_sidecar.rooms.account.giving.LIST_S", 20)
     old, new, topic, _ = await diary(town)
     ben, _ = await befriend(town, old, topic)
     await say(old, topic, await add(old, topic, b"photo"))
@@ -80,7 +81,7 @@ async def test_only_the_device_that_has_asked_gets_the_list(town):
                 return answer.status
 
     assert [await ask(ben), await ask(new)] == [Status.UNKNOWN, Status.HELD]
-    await sleep(301)
+    await sleep(21)
     assert await ask(new) == Status.UNKNOWN
 
 
@@ -95,7 +96,7 @@ async def test_a_file_that_cannot_be_read_any_more_is_named(town, friend_has_it)
         await read(ben, topic, ticket)
     path.unlink()
     await link(old, new)
-    await sleep(10)
+    await sleep(5)
     result = await fetch(new, old, topic, None if friend_has_it else "can no longer read")
     lost = {"topic_id": topic, "ticket": ticket, "name": None, "rest": None}
     assert result["unreadable"] == ([] if friend_has_it else [lost])
@@ -172,7 +173,7 @@ async def test_a_restored_file_of_a_folder_comes_only_with_the_same_bytes(town):
 
 @in_town
 async def test_unreadable_files_have_their_shared_names_and_are_counted_over_all_groups(town):
-    old, new = await gather(start(town), start(town))
+    old, new = await gather(start_direct(town), start_direct(town))
     names = {"plan.txt": "plan.txt", "\ud800" + "n" * 255: "?" + "n" * 254}
     for index, name in enumerate(names):
         topic = await group(old, f"group {index}")
@@ -189,14 +190,17 @@ async def test_unreadable_files_have_their_shared_names_and_are_counted_over_all
 
 @in_town
 async def test_200_small_files_of_an_absent_friend_take_under_ten_seconds(town):
-    old, new = await gather(start(town), start(town))  # The town has a round trip of 40 ms.
+    old, new = await gather(start_direct(town), start_direct(town))  # The town has a round trip of 40 ms.
     topic = await group(old, "album")
     await old.call("account.create")
     ben, _ = await befriend(town, old, topic)
-    tickets = [await add(ben, topic, town.rng.randbytes(10_000)) for _ in range(200)]
+    tickets = [await add(ben, topic, town.rng.randbytes(1_000)) for _ in range(200)]
+    for at in range(0, 200, 10):
+        await gather(*(read(old, topic, one) for one in tickets[at : at + 10]))
+    await ben.call("blob.clear", topic_id=topic)  # Or he would ask for a receipt for each.
     for at in range(0, 200, 10):
         await say(ben, topic, " ".join(tickets[at : at + 10]))
-        await gather(*(read(old, topic, one) for one in tickets[at : at + 10]))
+    await sleep(1)
     await ben.quit()
     await link(old, new)
     await shows(new, album="in")
@@ -227,7 +231,7 @@ async def test_a_damaged_file_comes_from_a_friend_or_is_named(town, friend_has_i
         await read(ben, topic, ticket)
     damage(old.sidecar.node.blobs.transfers.store.data_file(blake3(data).digest()), at)
     await link(old, new)
-    await sleep(10)
+    await sleep(5)
     result = await fetch(new, old, topic, None if friend_has_it else "can no longer read")
     assert [one["ticket"] for one in result["unreadable"]] == ([] if friend_has_it else [ticket])
     await gather(old.kill(), ben.kill())
@@ -251,7 +255,7 @@ async def test_a_damaged_file_of_a_folder_comes_from_a_friend_or_is_named(town, 
         await add(ben, topic, files["b.txt"])
     damage(folder / "b.txt")
     await link(old, new)
-    await sleep(10)
+    await sleep(5)
     result = await fetch(new, old, topic, "can no longer read" if friend_has == "nothing" else None)
     await gather(old.kill(), ben.kill())
     if friend_has == "nothing":

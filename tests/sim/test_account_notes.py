@@ -2,8 +2,10 @@
 
 from asyncio import sleep
 from base64 import b64encode
+from functools import partial
 
 from e2e.groups import create
+from kits.account_kit import until
 from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.terminal.rooms import _delete_enrolled
 from kukuri_sidecar.wire.ids import TopicId
@@ -25,11 +27,15 @@ async def begin(town, **options):
     return served, ada
 
 
+async def told(host):
+    return host.laptop.sidecar.node.accounts.current._told["note"]
+
+
 async def note(host):
     """Return the note, which `account.changed` must have announced."""
-    told = host.laptop.sidecar.node.accounts.current._told["note"]
-    assert (await host.call("account.get"))["note"] == told
-    return told
+    announced = await told(host)
+    assert (await host.call("account.get"))["note"] == announced
+    return announced
 
 
 @in_town
@@ -51,7 +57,7 @@ async def test_a_full_keeper_causes_a_note_until_it_has_caught_up(town):
     await sleep(5)
     assert "has not saved" in await note(ada)
     await serve(served.laptop, enrol=True, quota=1 << 26)
-    await sleep(90)
+    await until(lambda: told(ada), None)
     assert await note(ada) is None
 
 
@@ -113,5 +119,6 @@ async def test_both_devices_have_a_note_while_the_disk_of_the_keeper_is_full(tow
         await create(ada)
         await sleep(15)
         assert ["has not saved" in await note(one) for one in (ada, second)] == [True, True]
-    await sleep(90)
+    for one in (ada, second):
+        await until(partial(told, one), None)
     assert (await note(ada), await note(second)) == (None, None)

@@ -5,7 +5,17 @@ from base64 import b64decode, b64encode
 
 import pytest
 
-from kits.account_kit import get, group, link, members, restart, sees, shows, start, until
+from kits.account_kit import (
+    get,
+    group,
+    link,
+    members,
+    restart,
+    sees,
+    shows,
+    start_direct,
+    until,
+)
 from kits.door_kit import apply, connected, decide, door, has, lists
 from kukuri_sidecar.events import GroupChangedEvent
 from sim.town.town import in_town
@@ -13,7 +23,7 @@ from sim.town.town import in_town
 
 async def cast(town):
     """Ada's group has an invitation, and the phone and the laptop share an account."""
-    ada, phone, laptop = [await start(town) for _ in range(3)]
+    ada, phone, laptop = [await start_direct(town) for _ in range(3)]
     await phone.call("account.create", name="Phone")
     await link(phone, laptop)
     topic = await group(ada, "club")
@@ -97,7 +107,7 @@ async def test_the_second_device_sends_no_request_and_follows_as_the_same_person
 )
 @in_town
 async def test_the_second_device_asks_once_it_has_nobody_to_wait_for(town, cause):
-    ada, phone, laptop = [await start(town) for _ in range(3)]
+    ada, phone, laptop = [await start_direct(town) for _ in range(3)]
     recovery = (await phone.call("account.create"))["recovery"]
     await link(phone, laptop)
     invitation = await door(ada, topic := await group(ada, "club"))
@@ -148,7 +158,7 @@ async def test_two_devices_that_each_remember_a_request_of_the_other_do_not_wait
 @in_town
 async def test_of_two_waiting_devices_only_one_asks_after_a_cancel(town):
     ada, phone, laptop, topic, invitation = await cast(town)
-    await link(phone, tablet := await start(town))
+    await link(phone, tablet := await start_direct(town))
     await in_turn(invitation, phone, laptop, tablet)
     await phone.call("topic.leave", topic_id=topic)
     await sleep(30)
@@ -174,7 +184,7 @@ async def test_a_device_that_had_left_the_group_follows_when_it_opens_the_invita
 
 @in_town
 async def test_a_request_from_before_the_account_holds_up_nobody(town):
-    ada, phone, laptop = [await start(town) for _ in range(3)]
+    ada, phone, laptop = [await start_direct(town) for _ in range(3)]
     invitation = await door(ada, topic := await group(ada, "club"))
     await apply(phone, invitation)
     await laptop.call("account.create")
@@ -186,7 +196,7 @@ async def test_a_request_from_before_the_account_holds_up_nobody(town):
 
 @in_town
 async def test_a_device_that_joins_by_the_secret_does_not_wait_for_an_earlier_one(town):
-    ada, phone, laptop = [await start(town) for _ in range(3)]
+    ada, phone, laptop = [await start_direct(town) for _ in range(3)]
     recovery = (await phone.call("account.create"))["recovery"]
     invitation = await door(ada, topic := await group(ada, "club"))
     await in_turn(invitation, phone)
@@ -220,7 +230,7 @@ async def test_a_split_is_explained_and_the_advice_undoes_it(town):
     await whisper(ada, topic, phone, b"to the phone")
     await whisper(ada, topic, laptop, b"to the laptop")
     await reads(laptop, topic, b"to the laptop")
-    await link(phone, tablet := await start(town))
+    await link(phone, tablet := await start_direct(town))
     await sleep(10)
     for one in (phone, laptop, tablet):
         assert codes(listed := await room(one)) == ["persons_differ"]

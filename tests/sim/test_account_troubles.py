@@ -6,7 +6,17 @@ from sqlite3 import connect
 
 import pytest
 
-from kits.account_kit import get, group, members, put, restart, settings, shows, start, until
+from kits.account_kit import (
+    get,
+    group,
+    members,
+    put,
+    restart,
+    settings,
+    shows,
+    start_direct,
+    until,
+)
 from kukuri_sidecar.errors import ModeMismatch, StorageError
 from kukuri_sidecar.proto.group.account.driver import Join, Plan
 from kukuri_sidecar.wire.account import Directions
@@ -34,7 +44,7 @@ async def carry_out(laptop, plan):
 
 @in_town
 async def test_no_call_works_during_or_after_leaving(town):
-    ada = await start(town)
+    ada = await start_direct(town)
     recovery = (await ada.call("account.create"))["recovery"]
     await sleep(1)
     leaving = create_task(ada.call("account.leave"))
@@ -50,7 +60,7 @@ async def test_no_call_works_during_or_after_leaving(town):
 
 @in_town
 async def test_an_account_that_cannot_be_saved_says_so_and_is_not_left(town):
-    ada = await start(town)
+    ada = await start_direct(town)
     await ada.call("account.create")
     await group(ada, "notes")
     with blocked(ada._profile / "groups.json"):
@@ -65,7 +75,7 @@ async def test_an_account_that_cannot_be_saved_says_so_and_is_not_left(town):
 
 @in_town
 async def test_an_account_whose_file_cannot_be_read_does_no_work(town):
-    ada = await start(town)
+    ada = await start_direct(town)
     recovery = (await ada.call("account.create"))["recovery"]
     await put(ada, "theme", b"dark")
     await ada.quit()
@@ -81,7 +91,7 @@ async def test_an_account_whose_file_cannot_be_read_does_no_work(town):
 
 @in_town
 async def test_an_outdated_plan_neither_erases_nor_resumes_nor_enters_a_group(town):
-    ada = await start(town)
+    ada = await start_direct(town)
     await ada.call("account.create")
     entered, paused, left = [await group(ada, name) for name in ("entered", "paused", "left")]
     secrets = [ada.sidecar.node.topics.find(bytes.fromhex(one)).keys.secret for one in (paused, left)]
@@ -97,7 +107,7 @@ async def test_an_outdated_plan_neither_erases_nor_resumes_nor_enters_a_group(to
 
 @in_town
 async def test_a_group_that_waits_under_a_false_access_key_takes_the_next(town):
-    ada, room = await start(town), bytes(range(32))
+    ada, room = await start_direct(town), bytes(range(32))
     await ada.call("account.create")
     for access in (b"f" * 32, b"t" * 32):
         join = Join(GroupKeys(room + access, is_keeper=False), Directions())
@@ -107,7 +117,7 @@ async def test_a_group_that_waits_under_a_false_access_key_takes_the_next(town):
 
 @in_town
 async def test_a_plan_may_have_more_entries_than_one_write_takes(town):
-    ada = await start(town)
+    ada = await start_direct(town)
     await ada.call("account.create")
     entries = {b"%0137d" % at: b"x" for at in range(300)} | dict.fromkeys(
         [b"a", b"b"], bytes(MAX_VALUES_BYTES // 2 + 1)

@@ -6,7 +6,18 @@ from shutil import copytree
 
 import pytest
 
-from kits.account_kit import family, get, group, link, members, restart, sees, shows, start
+from kits.account_kit import (
+    family,
+    get,
+    group,
+    link,
+    members,
+    restart,
+    sees,
+    shows,
+    start,
+    start_direct,
+)
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.rendezvous.resting import AWAKE_S
 from kukuri_sidecar.node.storage.profile import Profile
@@ -48,7 +59,7 @@ async def test_a_removal_cuts_an_upload(town, source, slow):
     await eve.call("config.set", patch={"limits": {"spare_bytes": 0}})
     sender = await keeper_of(town, ada, topic) if source == "keeper" else ada
     ticket = await post_file(town, ada, topic)
-    await sleep(10)
+    await sleep(5)
     if source == "keeper":
         await ada.call("blob.clear", topic_id=topic)
     # With a slow receiver, the whole file already waits in the sender's buffer.
@@ -104,7 +115,7 @@ async def test_a_creator_who_is_killed_after_an_admission_finds_the_member(town)
 @pytest.mark.parametrize("what", ["group", "account"])
 @in_town
 async def test_the_next_start_finishes_a_leave_that_was_killed(town, what):
-    ada, _, _, topic, _ = await family(town)
+    ada, _, _, topic, _ = await family(town, is_direct=True)
     disks, remove = [], Profile.remove
 
     def copy_around(profile, *names):
@@ -163,7 +174,7 @@ async def test_a_leave_that_is_cancelled_too_late_is_finished(town, monkeypatch)
 
 @in_town
 async def test_a_removal_in_a_paused_group_warns_until_a_member_has_heard(town):
-    ada, ben, eve = await gather(start(town), start(town), start(town))
+    ada, ben, eve = await gather(start_direct(town), start_direct(town), start_direct(town))
     topic = await group(ada, "club", ben, eve)
     await ada.call("topic.leave", topic_id=topic, forget=False)
     for _ in range(2):

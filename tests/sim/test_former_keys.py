@@ -4,7 +4,7 @@ from asyncio import sleep
 
 import pytest
 
-from kits.account_kit import start_with_own_key
+from kits.account_kit import DIRECT, start_with_own_key
 from kukuri_sidecar.assembly.identity_rotation import rotate_identity
 from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 from kukuri_sidecar.rooms.backup.restoring import restore
@@ -13,7 +13,6 @@ from kukuri_sidecar.wire.keys import SecretKey
 from sim.family import count, guest, send
 from sim.timeline import Device
 from sim.town.laptop import SHUTDOWN_S, Sidecar
-from sim.town.stories import WAYS
 from sim.town.town import in_town
 
 WRITES = {
@@ -23,7 +22,7 @@ WRITES = {
 
 
 async def founder(town, *, is_group=False):
-    ada = Device(town.laptop(WAYS["no DHT"]))
+    ada = Device(town.laptop(DIRECT, router="none"))
     await start_with_own_key(ada.laptop)
     if is_group:
         ada.topic_id = (await ada.laptop.call("group.create", name="family"))["topic_id"]

@@ -12,6 +12,7 @@ import msgspec
 import pytest
 
 from kits.account_kit import (
+    DIRECT,
     disk,
     events,
     family,
@@ -26,6 +27,7 @@ from kits.account_kit import (
     shows,
     standings,
     start,
+    start_direct,
     start_with_own_key,
     until,
 )
@@ -42,7 +44,6 @@ from kukuri_sidecar.rooms.account.store import STORE_BYTES, entries_under
 from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.rooms.backup.writing import back_up
 from kukuri_sidecar.wire.account_secret import decode_secret, derive
-from sim.town.stories import WAYS
 from sim.town.town import in_town
 
 
@@ -70,7 +71,7 @@ async def test_groups_follow_both_ways_and_leaving_affects_one_device(town):
 
 @in_town
 async def test_earlier_groups_stay_local_until_they_are_added(town):
-    ada, laptop = await gather(start(town), start(town))
+    ada, laptop = await gather(start_direct(town), start_direct(town))
     diary = await group(laptop, "diary")
     await ada.call("account.create")
     await link(ada, laptop)
@@ -85,7 +86,7 @@ async def test_earlier_groups_stay_local_until_they_are_added(town):
 @pytest.mark.parametrize("hands_over", [True, False])
 @in_town
 async def test_private_conversations_follow_if_wanted(town, hands_over):
-    ada, laptop, ben = await gather(start(town), start(town), start(town))
+    ada, laptop, ben = await gather(start_direct(town), start_direct(town), start_direct(town))
     club = await group(ben, "club", ada)
     person = await members(ada, club, "person")
     await ben.call("group.send_private", topic_id=club, person=person, payload_b64="aGk=")
@@ -98,7 +99,7 @@ async def test_private_conversations_follow_if_wanted(town, hands_over):
 
 @in_town
 async def test_a_removal_reaches_every_group(town):
-    ada, laptop, ben, club, recovery = await family(town)
+    ada, laptop, ben, club, recovery = await family(town, is_direct=True)
     choir, paused = await group(ben, "choir", laptop), await group(ben, "paused", ada)
     for one in (ada, laptop):
         await shows(one, club="in", choir="in", paused="in")
@@ -130,7 +131,7 @@ async def test_a_removal_reaches_every_group(town):
 )
 @in_town
 async def test_a_group_follows_in_spite_of_kills(town, after_s):
-    ada, laptop, ben, _, _ = await family(town)
+    ada, laptop, ben, _, _ = await family(town, is_direct=True)
     choir = await group(ben, "choir", ada)
     for victim in (laptop, ada, laptop):
         await sleep(after_s)
@@ -144,7 +145,7 @@ async def test_a_group_follows_in_spite_of_kills(town, after_s):
 )
 @in_town
 async def test_a_removal_that_a_kill_cuts_short_is_whole_or_undone(town, after_s):
-    ada, laptop, ben, club, recovery = await family(town)
+    ada, laptop, ben, club, recovery = await family(town, is_direct=True)
     await sleep(5)
     removing = create_task(ada.call("account.remove", endpoint_id=laptop.id))
     await sleep(after_s)
@@ -160,7 +161,7 @@ async def test_a_removal_that_a_kill_cuts_short_is_whole_or_undone(town, after_s
 
 @in_town
 async def test_a_held_device_gets_no_group_until_it_is_released(town):
-    ada, laptop, ben, club, _ = await family(town)
+    ada, laptop, ben, club, _ = await family(town, is_direct=True)
     await ada.call("group.remove", topic_id=club, endpoint_id=laptop.id, device_only=True)
     choir = await group(ben, "choir", ada)
     await sleep(20)
@@ -173,7 +174,7 @@ async def test_a_held_device_gets_no_group_until_it_is_released(town):
 
 @in_town
 async def test_leaving_unheard_names_the_keys_that_it_stores(town):
-    ada, laptop, _, _, recovery = await family(town)
+    ada, laptop, _, _, recovery = await family(town, is_direct=True)
     await ada.quit()
     await sleep(5)
     await laptop.call("account.unlock", recovery=recovery)
@@ -182,7 +183,7 @@ async def test_leaving_unheard_names_the_keys_that_it_stores(town):
 
 @in_town
 async def test_a_group_that_the_remover_has_left_says_how_to_finish(town):
-    ada, laptop, ben, club, _ = await family(town)
+    ada, laptop, ben, club, _ = await family(town, is_direct=True)
     await sleep(5)
     assert "only while unlocked" in (await ada.call("topic.leave", topic_id=club))["note"]
     assert (await ada.call("account.remove", endpoint_id=laptop.id))["pending"] == [club]
@@ -197,7 +198,7 @@ async def test_a_group_that_the_remover_has_left_says_how_to_finish(town):
 @pytest.mark.parametrize("is_heard", [True, False])
 @in_town
 async def test_a_group_that_is_left_after_a_removal_warns_only_if_nobody_has_heard(town, is_heard):
-    ada, laptop, ben, club, _ = await family(town)
+    ada, laptop, ben, club, _ = await family(town, is_direct=True)
     await sleep(2)
     for one in [laptop] if is_heard else [laptop, ben]:
         await one.quit()
@@ -209,7 +210,7 @@ async def test_a_group_that_is_left_after_a_removal_warns_only_if_nobody_has_hea
 
 @in_town
 async def test_a_device_that_is_linked_again_stays_out_of_the_groups_it_has_left(town):
-    ada, laptop, ben, club, _ = await family(town)
+    ada, laptop, ben, club, _ = await family(town, is_direct=True)
     await laptop.call("topic.leave", topic_id=club)
     await laptop.call("account.leave")
     await link(ada, laptop)
@@ -221,7 +222,7 @@ async def test_a_device_that_is_linked_again_stays_out_of_the_groups_it_has_left
 
 @in_town
 async def test_a_commit_during_a_read_of_the_home_is_not_taken_for_damage(town, monkeypatch):
-    ada = await start(town)
+    ada = await start_direct(town)
     await ada.call("account.create")
     await put(ada, "theme", b"dark")
     node = ada.sidecar.node
@@ -243,7 +244,7 @@ async def test_a_commit_during_a_read_of_the_home_is_not_taken_for_damage(town, 
 @in_town
 async def test_no_secret_reaches_a_disk_a_log_or_an_event(town, caplog):
     caplog.set_level(logging.DEBUG, "kukuri_sidecar")
-    ada, laptop, ben, club, recovery = await family(town)
+    ada, laptop, ben, club, recovery = await family(town, is_direct=True)
     await laptop.call("account.unlock", recovery=recovery)
     await laptop.call("account.remove", endpoint_id=ada.id)
     await sleep(6)
@@ -285,7 +286,7 @@ async def test_the_secret_alone_finds_the_keeper_and_the_groups(town):
 
 @in_town
 async def test_a_recovery_writes_nothing_before_it_has_caught_up(town):
-    ada, new = await gather(start(town), start(town))
+    ada, new = await gather(start_direct(town), start_direct(town))
     await new.call("account.join", secret=(await ada.call("account.create"))["recovery"])
     with pytest.raises(NotAdmitted):
         await new.call("state.set", topic_id=await get(ada, "store"), key="a", value_b64="")
@@ -297,7 +298,11 @@ async def test_a_recovery_writes_nothing_before_it_has_caught_up(town):
 @pytest.mark.parametrize("is_new", [False, True])
 @in_town
 async def test_a_backup_has_the_account(town, tmp_path, is_new):
-    ada, copy, ben = town.laptop(WAYS["no DHT"]), town.laptop(WAYS["no DHT"]), await start(town)
+    ada, copy, ben = (
+        town.laptop(DIRECT, router="none"),
+        town.laptop(DIRECT, router="none"),
+        await start_direct(town),
+    )
     await start_with_own_key(ada)
     club = await group(ben, "club", ada)
     recovery = (await ada.call("account.create"))["recovery"]
@@ -330,7 +335,7 @@ async def test_a_backup_has_the_account(town, tmp_path, is_new):
 @pytest.mark.parametrize("how", ["asleep", "awake, with the clock set back"])
 @in_town
 async def test_unlocking_lasts_ten_minutes(town, how):
-    ada = await start(town)
+    ada = await start_direct(town)
     await ada.call("account.create")
     if how == "asleep":
         ada.sleep()
@@ -349,7 +354,7 @@ async def test_unlocking_lasts_ten_minutes(town, how):
 
 @in_town
 async def test_a_second_link_replaces_one_that_locking_has_withdrawn(town):
-    ada, laptop = await gather(start(town), start(town))
+    ada, laptop = await gather(start_direct(town), start_direct(town))
     recovery = (await ada.call("account.create"))["recovery"]
     stale = (await ada.call("account.link"))["link"]
     await ada.call("account.lock")
@@ -387,7 +392,7 @@ async def test_the_host_never_sees_the_home(town):
 
 @in_town
 async def test_settings_are_shared_and_bounded(town):
-    ada, laptop, *_ = await family(town)
+    ada, laptop, *_ = await family(town, is_direct=True)
     store = await get(ada, "store")
     await put(ada, "a", b"")
     await until(lambda: settings(laptop), {"a": b""})
@@ -408,7 +413,7 @@ async def test_settings_are_shared_and_bounded(town):
 
 @in_town
 async def test_each_string_works_only_in_its_place(town):
-    ada, other = await gather(start(town), start(town))
+    ada, other = await gather(start_direct(town), start_direct(town))
     recovery = (await ada.call("account.create"))["recovery"]
     device, keeper = [(await ada.call("account.link", role=one))["link"] for one in ("device", "keeper")]
     for text in (
