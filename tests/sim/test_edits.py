@@ -91,8 +91,8 @@ async def test_no_reader_gets_the_edits_of_a_deleted_message_and_few_are_logged(
 
 @in_town
 async def test_a_receiver_who_is_an_admin_retracts_no_edit(town):
-    ada = await founder(town)
-    ben = await guest(town, ada)
+    ada = await founder(town, at_home=True)
+    ben = await guest(town, ada, at_home=True)
     post = await send(ben, {"text": "a"}, person=ada.who)
     await edit(ben, post, text="b")
     before = records(ada)
@@ -114,7 +114,8 @@ async def test_two_spellings_are_one_reaction_which_a_returning_member_can_take_
     await ada.call("group.remove", endpoint_id=ben.laptop.id)
     await sleep(5)
     await ben.laptop.join(invitation=(await ada.call("topic.invite"))["invitation"])
-    await sleep(40)
+    await ben.call("group.wait")
+    await sleep(10)
     assert await reactions(ben) == [(PLAIN, 2, True)]
     with pytest.raises(NotPermitted):
         await edit(ben, post, text="b")

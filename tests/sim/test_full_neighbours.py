@@ -11,6 +11,7 @@ from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 from kukuri_sidecar.proto.history import state_exchange
 from kukuri_sidecar.rooms.replication import unsent as unsent_module
 from sim.family import count, founder, guest, send, start
+from sim.leavers import poll_rarely
 from sim.timeline import Device
 from sim.town.system import full_disk
 from sim.town.town import in_town
@@ -33,9 +34,9 @@ async def pair(town, role="member"):
         return ada, owner
     keeper, invitation = await start(town), (await owner.call("topic.invite", role=role))["invitation"]
     await keeper.laptop.call("topic.join", invitation=invitation)
-    await sleep(5)
+    await sleep(3)
     await owner.laptop.quit()
-    await sleep(10)
+    await sleep(3)
     assert len(ada.laptop.neighbors(ada.topic_id)) == 1
     return ada, keeper
 
@@ -58,7 +59,8 @@ async def warns(town, preview):
 
 @pytest.mark.parametrize("what", [["message"], ["value"], ["message", "value"]], ids=" and ".join)
 @in_town
-async def test_a_preview_warns_within_two_seconds_if_only_a_full_keeper_is_online(town, what):
+async def test_a_preview_warns_within_two_seconds_if_only_a_full_keeper_is_online(town, monkeypatch, what):
+    poll_rarely(monkeypatch)
     ada, keeper = await pair(town, "keeper")
     with full_disk(keeper.laptop):
         for one in what:

@@ -4,12 +4,13 @@ from asyncio import sleep
 
 import pytest
 
+from kits.account_kit import until
 from kits.room_secrets import PASSWORD
 from kukuri_sidecar.errors import UnknownTopic
 from kukuri_sidecar.rooms.groups.names import log_name
 from kukuri_sidecar.rooms.replication import holders
 from sim.family import founder, guest, send, start
-from sim.leavers import WRITES, restart, restart_without_the_topic, with_keeper
+from sim.leavers import WRITES, poll_rarely, restart, restart_without_the_topic, with_keeper
 from sim.town.system import full_disk
 from sim.town.town import in_town
 
@@ -18,6 +19,10 @@ async def codes(device, **params):
     return [
         one["code"] for one in (await device.call("topic.leave", discard=True, **params)).get("notes", ())
     ]
+
+
+async def is_unsent(device):
+    return (await device.call("topic.sync", timeout_ms=0))["unsent"]
 
 
 def traces(laptop):
@@ -36,7 +41,7 @@ async def test_a_group_of_an_earlier_run_has_the_notes_of_a_joined_one(town, who
     await owner.call("group.set_admins_only", admins_only=who == "owner")
     ada, other = (owner, member) if who == "owner" else (member, owner)
     await other.laptop.quit()
-    await sleep(10)
+    await sleep(3)
     await send(ada, {})
     joined = await codes(ada, dry_run=True)
     of_owner = ["last_admin", "admins_only_stays", "last_owner_device"] if who == "owner" else []
@@ -82,20 +87,21 @@ async def test_a_topic_of_an_earlier_run_warns_if_it_may_hold_writes(town, case)
 @pytest.mark.parametrize("case", ["at once", "after a restart", "the keeper has the earlier ones"])
 @pytest.mark.parametrize("what", WRITES)
 @in_town
-async def test_a_full_keeper_causes_no_warning_for_what_an_absent_member_holds(town, what, case):
+async def test_a_full_keeper_causes_no_warning_for_what_an_absent_member_holds(town, monkeypatch, what, case):
+    poll_rarely(monkeypatch)
     ada, owner, keeper = await with_keeper(town)
     if case == "the keeper has the earlier ones":
         await owner.laptop.quit()
         await send(ada, {})
         await ada.call("state.set", key="earlier", value_b64="AAAA")
-        await sleep(10)
+        await sleep(5)
         await owner.laptop.start()
-        await sleep(10)
+        await sleep(5)
     with full_disk(keeper.laptop):
         await WRITES[what](ada)
-        await sleep(10)
+        await sleep(5)
         await owner.laptop.quit()
-        await (restart(ada) if case == "after a restart" else sleep(10))
+        await (restart(ada) if case == "after a restart" else sleep(5))
         assert list(ada.laptop.neighbors(ada.topic_id)) == [keeper.laptop.id]
         assert [await codes(ada, dry_run=True), await codes(ada)] == [[], []]
 
@@ -103,26 +109,28 @@ async def test_a_full_keeper_causes_no_warning_for_what_an_absent_member_holds(t
 @pytest.mark.parametrize("case", ["a later write", "the member has left", "another keeper has it"])
 @pytest.mark.parametrize("what", WRITES)
 @in_town
-async def test_a_full_keeper_causes_a_warning_for_what_no_member_is_known_to_hold(town, what, case):
+async def test_a_full_keeper_causes_a_warning_for_what_no_member_is_known_to_hold(
+    town, monkeypatch, what, case
+):
+    poll_rarely(monkeypatch)
     ada, holder, keeper = await with_keeper(town)
     if case != "a later write":
         owner, holder = holder, await start(town)
         role = "member" if case == "the member has left" else "keeper"
         invitation = (await owner.call("topic.invite", role=role))["invitation"]
         holder.topic_id = (await holder.laptop.call("topic.join", invitation=invitation))["topic_id"]
-        await sleep(10)
+        await sleep(5)
         await owner.laptop.quit()
     with full_disk(keeper.laptop):
         await WRITES[what](ada)
-        await sleep(30)
-        assert not (await ada.call("topic.sync", timeout_ms=0))["unsent"]
+        await until(lambda: is_unsent(ada), False, patience_s=30)
         if case == "the member has left":
             await holder.call("topic.leave")
         await holder.laptop.quit()
-        await sleep(10)
+        await sleep(5)
         if case == "a later write":
             await WRITES[what](ada)
-            await sleep(10)
+            await sleep(5)
         assert await codes(ada) == ["writes_unconfirmed"]
 
 

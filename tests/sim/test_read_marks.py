@@ -42,7 +42,7 @@ async def read_one(reader, author, pause_s=2):
 async def restart(device):
     await device.laptop.quit()
     await device.laptop.start()
-    await sleep(10)
+    await sleep(5)
 
 
 @in_town
@@ -78,7 +78,7 @@ async def test_the_last_marks_reach_a_device_that_was_away(town, small_marks, en
         await ada.laptop.start()
     await send(ben, {})
     await phone.laptop.start()
-    await sleep(20)
+    await sleep(8)
     assert (await count(phone), await unread(phone)) == (11, 1)
 
 
@@ -96,7 +96,7 @@ async def test_a_device_sends_its_pending_marks_before_it_goes(town, end):
         await ada.call("topic.leave", forget=end == "leave", discard=True)
     await send(ben, {})
     await phone.laptop.start()
-    await sleep(20)
+    await sleep(8)
     assert (await count(phone), await unread(phone)) == (3, 1)
 
 

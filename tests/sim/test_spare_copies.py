@@ -4,7 +4,7 @@ from asyncio import sleep
 
 import pytest
 
-from kits.account_kit import start_with_own_key
+from kits.account_kit import DIRECT, start_with_own_key
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.rooms.room_files import spares
@@ -26,7 +26,6 @@ from sim.safe_files import (
     spare_bytes,
     states,
 )
-from sim.town.stories import WAYS
 from sim.town.town import in_town
 
 
@@ -117,7 +116,7 @@ async def test_a_retraction_deletes_none_while_the_rooms_state_is_not_open(town)
     room = {"topic": "square", "history": {"forever": True}, **town.new_room()}
     ada.topic_id = await ada.laptop.join(**room, state={})
     ben.topic_id = await ben.laptop.join(**room, state={}, bootstrap=[ada.laptop.id], remember=False)
-    await sleep(30)
+    await sleep(5)
     file = await share(ada)
     await put(ada, "logo", file)
     assert await is_sent(ada)
@@ -126,7 +125,7 @@ async def test_a_retraction_deletes_none_while_the_rooms_state_is_not_open(town)
         path.unlink()
     await back(ben)
     await ben.laptop.join(**room, state=None, bootstrap=[ada.laptop.id])
-    await sleep(30)
+    await sleep(10)
     await ada.call("topic.retract", message_id=file["id"])
     await sleep(30)
     assert await sizes(ben) == (file["size"], 0)
@@ -145,7 +144,7 @@ async def test_a_failing_index_is_asked_again_after_a_pause(town, monkeypatch):
 
     monkeypatch.setattr(Mentions, "causes", failing)
     await ada.call("topic.retract", message_id=file["id"])
-    await sleep(60)
+    await sleep(45)
     assert failures[2] - failures[0] > 2
     assert await sizes(ben) == (0, 0)
 
@@ -246,17 +245,17 @@ async def test_the_number_of_copies_is_bounded(town, monkeypatch):
 @in_town
 async def test_a_move_to_another_device_takes_it_along_as_a_spare_copy(town):
     ada = await founder(town)
-    old, new = (town.laptop(WAYS["no DHT"]) for _ in range(2))
+    old, new = (town.laptop(DIRECT, router="none") for _ in range(2))
     for laptop in (old, new):
         await start_with_own_key(laptop)
     await old.call("account.create")
     await old.call("topic.join", **await ada.laptop.invite(ada.topic_id))
-    await sleep(10)
+    await sleep(5)
     file = await share(ada)
     assert await is_sent(ada)
     await away(ada)
     await new.call("account.join", secret=(await old.call("account.link"))["link"])
-    await sleep(60)
+    await sleep(10)
     await new.call("account.fetch", endpoint_id=old.id)
     usage = await new.call("blob.usage")
     assert (usage["spare_bytes"], usage["files"]) == (file["size"], 0)

@@ -74,7 +74,7 @@ async def test_the_comparisons_of_a_node_share_their_memory_and_give_it_back(tow
 
     ben = await founder(town)
     ada = await guest(town, ben)
-    await sleep(30)
+    await sleep(10)
     monkeypatch.setattr(unsent_module.Unsent, "_compare", watched)
     await write_offline(ben, 100)  # to the history and to the state
     assert not (await ben.call("topic.sync", sent=True))["unsent"]

@@ -13,6 +13,7 @@ from kukuri_sidecar.rooms.history.files import SENT
 from kukuri_sidecar.rooms.replication import unsent as unsent_module
 from kukuri_sidecar.rooms.replication.service import LAST_SEND_S
 from sim.family import count, founder, guest, send
+from sim.leavers import poll_rarely
 from sim.timeline import Device
 from sim.town.keeper import serve
 from sim.town.laptop import SHUTDOWN_S
@@ -51,10 +52,10 @@ async def restart(device):
 
 
 async def keeper_of(town, ada, **limits):
-    keeper = Device(town.laptop(WAYS["no DHT"], router="none"))
+    keeper = Device(town.laptop(WAYS["no DHT"] | WAYS["no relay"], router="none"))
     keeper.topic_id = ada.topic_id
     await serve(keeper.laptop, (await ada.call("topic.invite", role="keeper"))["invitation"], **limits)
-    await sleep(10)
+    await sleep(5)
     return keeper
 
 
@@ -80,6 +81,7 @@ async def test_a_neighbour_with_a_full_disk_counts_only_once_it_has_saved(town, 
 
 @in_town
 async def test_a_leave_warns_if_the_only_neighbour_cannot_save(town, monkeypatch):
+    poll_rarely(monkeypatch)
     ben = await founder(town)
     ada = await guest(town, ben)
     fill_disk(monkeypatch, ben)
@@ -133,7 +135,8 @@ async def test_a_leave_warns_of_messages_under_a_former_key(town):
 
 @in_town
 async def test_a_member_without_a_profile_counts(town):
-    ada, ben = await founder(town, is_group=False), town.laptop(WAYS["no DHT"])
+    ada = await founder(town, is_group=False)
+    ben = town.laptop(ada.laptop.config, router="none")
     ben._profile = None
     await (await ben.start()).join(invitation=(await ada.call("topic.invite"))["invitation"])
     await send(ada, {})
@@ -161,6 +164,7 @@ async def test_a_keeper_does_not_vouch_for_its_last_tenth(town, monkeypatch, sca
 @pytest.mark.parametrize("scanned", [4, vouched.SCANNED_ROWS])
 @in_town
 async def test_equal_fingerprints_do_not_hide_that_a_keeper_rolls(town, monkeypatch, scanned):
+    poll_rarely(monkeypatch)
     monkeypatch.setattr(vouched, "SCANNED_ROWS", scanned)
     ada = await founder(town)
     for _ in range(80):
@@ -203,6 +207,7 @@ async def test_a_retraction_of_another_devices_message_counts_where_it_was_made(
 
 @in_town
 async def test_a_leave_waits_for_a_retraction_of_another_devices_message(town, monkeypatch):
+    poll_rarely(monkeypatch)
     ada = await founder(town)
     ben = await guest(town, ada)
     name = await send(ben, {})
@@ -230,10 +235,10 @@ async def test_an_admins_retraction_is_not_the_change_of_a_bystander(town):
 async def test_a_retraction_leaves_before_an_ending(town, end, is_group):
     ada = await founder(town, is_group=is_group)
     ben, name = await guest(town, ada), await send(ada, {})
-    await sleep(5)
+    await sleep(3)
     await ada.call("topic.retract", message_id=name)
     await ENDS[end](ada)
-    await sleep(15)
+    await sleep(5)
     assert await count(ben) == 0
 
 
