@@ -11,7 +11,6 @@ from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 from kukuri_sidecar.proto.history import state_exchange
 from kukuri_sidecar.rooms.replication import unsent as unsent_module
 from sim.family import count, founder, guest, send, start
-from sim.leavers import poll_rarely
 from sim.timeline import Device
 from sim.town.system import full_disk
 from sim.town.town import in_town
@@ -59,8 +58,7 @@ async def warns(town, preview):
 
 @pytest.mark.parametrize("what", [["message"], ["value"], ["message", "value"]], ids=" and ".join)
 @in_town
-async def test_a_preview_warns_within_two_seconds_if_only_a_full_keeper_is_online(town, monkeypatch, what):
-    poll_rarely(monkeypatch)
+async def test_a_preview_warns_within_two_seconds_if_only_a_full_keeper_is_online(town, what):
     ada, keeper = await pair(town, "keeper")
     with full_disk(keeper.laptop):
         for one in what:

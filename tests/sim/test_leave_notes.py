@@ -10,7 +10,7 @@ from kukuri_sidecar.errors import UnknownTopic
 from kukuri_sidecar.rooms.groups.names import log_name
 from kukuri_sidecar.rooms.replication import holders
 from sim.family import founder, guest, send, start
-from sim.leavers import WRITES, poll_rarely, restart, restart_without_the_topic, with_keeper
+from sim.leavers import WRITES, restart, restart_without_the_topic, with_keeper
 from sim.town.system import full_disk
 from sim.town.town import in_town
 
@@ -87,8 +87,7 @@ async def test_a_topic_of_an_earlier_run_warns_if_it_may_hold_writes(town, case)
 @pytest.mark.parametrize("case", ["at once", "after a restart", "the keeper has the earlier ones"])
 @pytest.mark.parametrize("what", WRITES)
 @in_town
-async def test_a_full_keeper_causes_no_warning_for_what_an_absent_member_holds(town, monkeypatch, what, case):
-    poll_rarely(monkeypatch)
+async def test_a_full_keeper_causes_no_warning_for_what_an_absent_member_holds(town, what, case):
     ada, owner, keeper = await with_keeper(town)
     if case == "the keeper has the earlier ones":
         await owner.laptop.quit()
@@ -109,10 +108,7 @@ async def test_a_full_keeper_causes_no_warning_for_what_an_absent_member_holds(t
 @pytest.mark.parametrize("case", ["a later write", "the member has left", "another keeper has it"])
 @pytest.mark.parametrize("what", WRITES)
 @in_town
-async def test_a_full_keeper_causes_a_warning_for_what_no_member_is_known_to_hold(
-    town, monkeypatch, what, case
-):
-    poll_rarely(monkeypatch)
+async def test_a_full_keeper_causes_a_warning_for_what_no_member_is_known_to_hold(town, what, case):
     ada, holder, keeper = await with_keeper(town)
     if case != "a later write":
         owner, holder = holder, await start(town)

@@ -13,7 +13,6 @@ from kukuri_sidecar.rooms.history.files import SENT
 from kukuri_sidecar.rooms.replication import unsent as unsent_module
 from kukuri_sidecar.rooms.replication.service import LAST_SEND_S
 from sim.family import count, founder, guest, send
-from sim.leavers import poll_rarely
 from sim.timeline import Device
 from sim.town.keeper import serve
 from sim.town.laptop import SHUTDOWN_S
@@ -81,7 +80,6 @@ async def test_a_neighbour_with_a_full_disk_counts_only_once_it_has_saved(town, 
 
 @in_town
 async def test_a_leave_warns_if_the_only_neighbour_cannot_save(town, monkeypatch):
-    poll_rarely(monkeypatch)
     ben = await founder(town)
     ada = await guest(town, ben)
     fill_disk(monkeypatch, ben)
@@ -164,7 +162,6 @@ async def test_a_keeper_does_not_vouch_for_its_last_tenth(town, monkeypatch, sca
 @pytest.mark.parametrize("scanned", [4, vouched.SCANNED_ROWS])
 @in_town
 async def test_equal_fingerprints_do_not_hide_that_a_keeper_rolls(town, monkeypatch, scanned):
-    poll_rarely(monkeypatch)
     monkeypatch.setattr(vouched, "SCANNED_ROWS", scanned)
     ada = await founder(town)
     for _ in range(80):
@@ -207,7 +204,6 @@ async def test_a_retraction_of_another_devices_message_counts_where_it_was_made(
 
 @in_town
 async def test_a_leave_waits_for_a_retraction_of_another_devices_message(town, monkeypatch):
-    poll_rarely(monkeypatch)
     ada = await founder(town)
     ben = await guest(town, ada)
     name = await send(ben, {})

@@ -1,4 +1,4 @@
-"""The one rule by which a wait for the network grows on a slow line."""
+"""The rules by which a wait for the network, and the pauses in it, grow on a slow line."""
 
 from __future__ import annotations
 
@@ -17,3 +17,8 @@ def patience_s(least_s: float, rtt_s: float | None, round_trips: float = ANSWER_
     if isinstance(least_s, Fixed):
         return least_s
     return max(least_s, round_trips * min(rtt_s or 0.0, MOST_RTT_S))
+
+
+def poll_pause_s(stalled_s: float, least_s: float, most_s: float) -> float:
+    """Return when to look again at what has not moved for ``stalled_s``. That adds a sixteenth to a wait."""
+    return min(most_s, max(least_s, stalled_s / 16))

@@ -9,7 +9,7 @@ import anyio
 
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.notes import Note
-from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s, poll_pause_s
 
 if TYPE_CHECKING:
     from kukuri_sidecar.proto.history.exchange import HistoryExchange
@@ -19,7 +19,7 @@ PREVIEW_S = 2.0  # Ours: a user waits for the dialog that shows the note.
 WRITING_S = 15.0  # Last writes may take this much of it, so that there is time to deliver them.
 STALLED_S = 5.0  # The wait ends if no neighbour takes anything for this long.
 CONNECT_S = 5.0  # A topic may take this long after a join to get its first neighbour.
-POLL_S = 0.005
+POLL_S, STALLED_POLL_S = 0.005, 0.05
 LAST_ADMIN = Note(
     "last_admin",
     "this is the last device of an admin, so without it nobody in the group can invite or remove people",
@@ -48,12 +48,13 @@ async def hand_over(
             )
             rtt_s = max(map(exchange.lines.rtt_s, exchange.partners), default=0.0)
             stalled_s = patience_s(STALLED_S, rtt_s, EXCHANGE_ROUND_TRIPS)
-            is_moving = now < exchange.handover_moved_at(began_at, now) + stalled_s
+            moved_at = exchange.handover_moved_at(began_at, now)
+            is_moving = now < moved_at + stalled_s
             is_in = topic.is_open and topic.access.is_admitted
             if not (is_in and (is_connecting or is_moving)):
                 return False
             wake()
-            await anyio.sleep(POLL_S)
+            await anyio.sleep(poll_pause_s(now - max(moved_at, began_at), POLL_S, STALLED_POLL_S))
         return True
     finally:
         exchange.end_handover()

@@ -12,6 +12,7 @@ from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.topics.comparison import Comparison
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.exchange import HistoryExchange, HistoryMessage, Synced
+from kukuri_sidecar.proto.patience import poll_pause_s
 from kukuri_sidecar.rooms.replication.catch_up import CatchUp
 from kukuri_sidecar.rooms.replication.saver import Saver
 from kukuri_sidecar.rooms.replication.sql_store import SqlStore
@@ -171,7 +172,7 @@ class LocalCopy(ABC):
             self.neighbor_up(peer)
 
     def _pause_s(self, now: float) -> float:
-        return min(STALLED_POLL_S, max(POLL_S, (now - self._sent_at) / 16))
+        return poll_pause_s(now - self._sent_at, POLL_S, STALLED_POLL_S)
 
     @abstractmethod
     def _poll(self, now: float) -> None:
