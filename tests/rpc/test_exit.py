@@ -14,6 +14,8 @@ import pytest
 from peers.launcher import from_source
 from rpc.process import TOY, Host, line
 
+pytestmark = pytest.mark.real_start
+
 DEADLINE_S = 1.5 + 0.75  # the guaranteed limit, plus scheduling delays of a shared machine
 CODE_BLOCKED = 70
 
@@ -165,8 +167,6 @@ def _blocks_sigterm(host: Host) -> bool:
 # The process that runs the tests may ignore SIGHUP, and a shell cannot undo that.
 WITH_SIGHUP = """
 import os, signal, sys
-
-pytestmark = pytest.mark.real_start
 signal.signal(signal.SIGHUP, signal.SIG_DFL)
 os.execv(sys.argv[1], sys.argv[1:])
 """
