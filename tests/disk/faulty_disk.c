@@ -24,7 +24,8 @@ static struct {
 static const char *folder;
 static __thread int is_loop, is_writer;
 
-__attribute__((constructor)) static void start(void) {
+/* A forked sidecar calls this again, with its own variables. */
+__attribute__((constructor)) void watch_disk(void) {
     int fd = open(getenv("DISK_CONTROL"), O_RDWR);
     disk = mmap(NULL, sizeof *disk, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     close(fd);

@@ -70,6 +70,7 @@ async def test_reads_are_answered_while_a_flush_hangs(disk):
 
 
 @pytest.mark.long
+@pytest.mark.real_start
 async def test_64_active_rooms(disk):
     async with disk.node() as ada:
         topics = [await room(ada, f"room {number}", max_message_bytes=65_536) for number in range(64)]
@@ -87,6 +88,7 @@ async def test_64_active_rooms(disk):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1_800)
+@pytest.mark.real_start
 async def test_a_keeper_of_1000_rooms(disk, tmp_path, monkeypatch):
     monkeypatch.setattr("peers.serve.START_S", 600)  # It first makes 2,000 files.
     listed, config = tmp_path / "invitations", tmp_path / "config.json"

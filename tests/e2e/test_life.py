@@ -332,7 +332,6 @@ async def test_sigterm_at_any_moment_of_the_start(tmp_path: Path) -> None:
         assert found == (endpoint_id or found)
 
 
-@pytest.mark.real_start
 async def test_shutdown_reports_what_it_did() -> None:
     """The connection counts although leaving its last topic closes it; what waited is unsent."""
     async with nodes(2) as (host, other):

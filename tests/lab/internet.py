@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 
 from lab.net import Lab, lab
+from peers.launcher import DHT_CROWD
 from peers.record_servers import real_servers
 from peers.serve import serving
 from peers.sidecar import ROOT, Json
@@ -21,7 +22,7 @@ NETWORK = "11.201"  # public addresses: private ones from public sources would n
 def dht_nodes(net: Lab, networks: int, nodes: int) -> Iterator[list[str]]:
     """Run DHT nodes in several networks; yields their bootstrap addresses."""
     crowd = net.host(1 + networks)
-    program = [sys.executable, str(ROOT / "tests" / "bench" / "dht_crowd.py")]
+    program = [sys.executable, DHT_CROWD]
     arguments = [NETWORK, crowd.number + 1, networks, nodes, 0]
     command, pipe = [*crowd.prefix, *program, *map(str, arguments)], subprocess.PIPE
     environment = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}

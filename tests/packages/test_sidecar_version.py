@@ -13,7 +13,7 @@ from kukuri_client import Kukuri, Sidecar, SidecarTooOld, aio, version
 
 from kukuri_sidecar import __version__
 from peers import released
-from peers.launcher import ROOT
+from peers.launcher import RELABELLED, ROOT
 
 ENV = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}
 CONFIG = {
@@ -21,12 +21,6 @@ CONFIG = {
     "relay": {"mode": "disabled"},
     "net": {"bind_v4": "127.0.0.1:0", "bind_v6": None},
 }
-# Our sidecar, with the version that a file holds when it starts.
-RELABELLED = """
-import pathlib, runpy, sys, kukuri_sidecar
-kukuri_sidecar.__version__ = pathlib.Path(sys.argv.pop()).read_text()
-runpy.run_module("kukuri_sidecar", run_name="__main__")
-"""
 IN_NODE = """
 import assert from "node:assert/strict";
 import { Kukuri, Sidecar, SidecarTooOld } from "./client.mjs";
@@ -53,7 +47,7 @@ try {
 
 def relabelled(folder: Path, label: str) -> list[str]:
     (folder / "version").write_text(label)
-    return [sys.executable, "-c", RELABELLED, str(folder / "version")]
+    return [sys.executable, RELABELLED, str(folder / "version")]
 
 
 def run_in_node(script: str, given: object) -> str:

@@ -5,23 +5,39 @@ It runs no node itself, so the forks inherit no key, thread or random number, on
 
 import ctypes
 import gc
+import inspect
 import json
 import os
 import pkgutil
 import runpy
+import signal
 import socket
+import subprocess
 import sys
+import threading
+import traceback
 from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
+from typing import NoReturn
 
 CLONE_NEWNET = 0x40000000
 MAX_REQUEST_BYTES = 1 << 18
 LATE_FOLDERS = {"blobs", "group", "groups", "history", "replication", "room_files", "shared_state"}
-LATE_FOLDERS |= {"account", "direct", "requests", "streams", "topics"}
+LATE_FOLDERS |= {"account", "direct", "requests", "streams", "topics", "backup", "diagnostics", "leaving"}
 # What nearly every sidecar imports after its start; older releases lack some.
 ON_FIRST_USE = ("cli", "event_loop", "net.file_limit", "rpc.nulls", "terminal.arguments")
+ON_FIRST_USE += (
+    "rpc.mistakes",
+    "rpc.whole_numbers",
+    "wire.secret_checks",
+    "terminal.chat",
+    "terminal.doctor",
+)
 DECODED = tuple(f"kukuri_sidecar.{one}." for one in ("assembly", "rooms", "node", "rpc"))
+ITSELF = [sys.executable, "-m", "kukuri_sidecar"]
+
+_execute = subprocess.Popen._execute_child
 
 
 def preload() -> None:
@@ -38,7 +54,8 @@ def preload() -> None:
     import_module("cryptography.hazmat.backends.openssl")
     # OpenSSL builds its tables of ciphers on first use.
     import_module("cryptography.hazmat.primitives.ciphers.aead").AESGCM(bytes(16))
-    import_module("importlib.metadata")
+    for name in ("importlib.metadata", "anyio._core._fileio", "difflib", "rich.console", "rich.table"):
+        import_module(name)
     for name in ON_FIRST_USE:
         with suppress(ModuleNotFoundError):
             import_module(f"kukuri_sidecar.{name}")
@@ -100,15 +117,58 @@ def take_on(request: dict, stdio: list[int]) -> None:
     os.chdir(request["cwd"])
     os.environ.clear()
     os.environ.update(request["env"])
+    if "DISK_CONTROL" in os.environ:
+        ctypes.CDLL(None).watch_disk()  # of tests/disk/faulty_disk.c
     for number, fd in enumerate(stdio):
         os.dup2(fd, number)
         os.close(fd)
+
+
+def fork_or_execute(process: subprocess.Popen, *arguments) -> None:
+    """Fork the sidecar that a command such as `chat` starts, unless another thread might hold a lock."""
+    call = inspect.signature(_execute).bind(process, *arguments).arguments
+    stdio = [call["p2cread"], call["c2pwrite"], call["errwrite"]]
+    if call["args"][:3] != ITSELF or min(stdio) < 0 or threading.active_count() > 1:
+        return _execute(process, *arguments)
+    env = dict(os.environ if call["env"] is None else call["env"])
+    if not (pid := os.fork()):
+        request = {
+            "namespace": None,
+            "new_session": call["start_new_session"],
+            "group": call["process_group"],
+        }
+        become_sidecar(call["args"][2:], request | {"cwd": call["cwd"] or ".", "env": env}, stdio)
+    process.pid, process._child_created = pid, True
+    return process._close_pipe_fds(
+        *(call[pipe + end] for pipe in ("p2c", "c2p", "err") for end in ("read", "write"))
+    )
+
+
+def become_sidecar(words: list[str], request: dict, stdio: list[int]) -> NoReturn:
+    """Drop what a real start would not inherit from the command, and never return into the command."""
+    code = 1
+    try:
+        gc.freeze()  # The command's garbage must not close descriptors whose numbers are used again.
+        take_on(request, stdio)
+        os.closerange(3, max(map(int, os.listdir("/proc/self/fd"))) + 1)
+        for number, usual in ((signal.SIGINT, signal.default_int_handler), (signal.SIGTERM, signal.SIG_DFL)):
+            if callable(signal.getsignal(number)):
+                signal.signal(number, usual)
+        sys.argv = words
+        runpy.run_module(words[0], run_name="__main__")
+    except SystemExit as end:
+        code = end.code
+    except BaseException:
+        traceback.print_exc()
+    finally:
+        os._exit(code if isinstance(code, int) else 1)
 
 
 if __name__ == "__main__":
     preload()
     gc.freeze()  # A collection in a fork would otherwise copy every page.
     sys.argv = serve(socket.socket(fileno=int(sys.argv[1])))
+    subprocess.Popen._execute_child = fork_or_execute
     if sys.argv[0] == "-m":
         del sys.argv[0]
         runpy.run_module(sys.argv[0], run_name="__main__")

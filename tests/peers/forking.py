@@ -16,12 +16,12 @@ import sys
 import threading
 from pathlib import Path
 
-from peers.launcher import TOY_SIDECAR, WRONG_CLOCK, from_source
+from peers.launcher import DHT_CROWD, RELABELLED, TOY_SIDECAR, WRONG_CLOCK, from_source
 
 PR_SET_CHILD_SUBREAPER = 36
-READ_AT_START = ("PYTHON", "LANG", "LC_", "LOCPATH", "TZ", "OPENSSL_", "SQLITE_", "TMPDIR")
+READ_AT_START = ("PYTHON", "LANG", "LC_", "LOCPATH", "TZ", "OPENSSL_", "SQLITE_", "TMPDIR", "LD_PRELOAD")
 OTHER_OPTIONS = ("executable", "preexec_fn", "gid", "gids", "uid")
-SCRIPTS = ([sys.executable, WRONG_CLOCK], [sys.executable, TOY_SIDECAR])
+SCRIPTS = [[sys.executable, one] for one in (DHT_CROWD, RELABELLED, TOY_SIDECAR, WRONG_CLOCK)]
 IS_POSSIBLE = sys.platform == "linux" and not os.environ.get("KUKURI_TEST_REAL_STARTS")
 
 is_on = False
@@ -98,7 +98,8 @@ def _request(call: dict) -> dict | None:
         while words and re.match(r"\w+=", words[0]):
             env.update([words.pop(0).split("=", 1)])
     is_sidecar = words[:3] == from_source() or words[:2] in SCRIPTS
-    if not is_sidecar or "LD_PRELOAD" in env:
+    # Of all preloaded libraries, only the faulty disk can read its variables again in a fork.
+    if not is_sidecar or ("LD_PRELOAD" in env) != ("DISK_CONTROL" in env):
         return None
     return {
         "words": words[1:],

@@ -10,6 +10,8 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 BINARY = ROOT / "dist/kukuri-sidecar" / ("kukuri-sidecar.exe" if os.name == "nt" else "kukuri-sidecar")
 WRONG_CLOCK = str(Path(__file__).with_name("wrong_clock.py"))
+RELABELLED = str(Path(__file__).with_name("relabelled.py"))
+DHT_CROWD = str(ROOT / "tests" / "bench" / "dht_crowd.py")
 TOY_SIDECAR = str(ROOT / "tests" / "rpc" / "toy_sidecar.py")
 
 
