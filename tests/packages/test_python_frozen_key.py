@@ -11,6 +11,7 @@ import anyio
 import pytest
 from kukuri_client import Kukuri, Sidecar, SidecarExit, aio
 
+from peers import stand_ins
 from peers.sidecar import LOOPBACK, command
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="the programs are shell scripts")
@@ -19,11 +20,11 @@ KEY = "5a" * 32
 BUNDLED = "bundle/sidecar/kukuri-sidecar"
 
 
-def program(root: Path, name: str) -> Path:
+def program(root: Path, name: str, line: list[str]) -> Path:
     """Write a script that notes its start and becomes the sidecar."""
     path = root / name
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(f"#!/bin/sh\necho {name} >> '{root}/starts'\nexec {shlex.join(command())} \"$@\"\n")
+    path.write_text(f"#!/bin/sh\necho {name} >> '{root}/starts'\nexec {shlex.join(line)} \"$@\"\n")
     path.chmod(0o755)
     return path
 
@@ -44,12 +45,13 @@ def anyio_backend():
 
 @pytest.fixture
 def root(tmp_path, monkeypatch):
-    for name in (BUNDLED, "chosen", "resources/sidecar/kukuri-sidecar"):
-        program(tmp_path, name)
-    monkeypatch.setenv("KUKURI_SIDECAR_BIN", str(program(tmp_path, "named")))
-    monkeypatch.setattr(sys, "frozen", True, raising=False)
-    monkeypatch.setattr(sys, "_MEIPASS", str(tmp_path / "bundle"), raising=False)
-    return tmp_path
+    with stand_ins.quick_command() as line:
+        for name in (BUNDLED, "chosen", "resources/sidecar/kukuri-sidecar"):
+            program(tmp_path, name, line)
+        monkeypatch.setenv("KUKURI_SIDECAR_BIN", str(program(tmp_path, "named", line)))
+        monkeypatch.setattr(sys, "frozen", True, raising=False)
+        monkeypatch.setattr(sys, "_MEIPASS", str(tmp_path / "bundle"), raising=False)
+        yield tmp_path
 
 
 @pytest.fixture

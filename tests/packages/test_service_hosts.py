@@ -16,6 +16,8 @@ import pytest
 from kukuri_client import Kukuri, RpcError
 
 from kits.python_nodes import CLIENTS, opened
+from kits.python_nodes import ENV as USUAL_ENV
+from peers import stand_ins
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command
 
 pytestmark = pytest.mark.needs("proc")
@@ -117,6 +119,13 @@ def running(script, folder, **options):
             host.kill()
 
 
+@contextmanager
+def running_with_fork(script, folder, **options):
+    """The same where the sidecar need not be the host's own child."""
+    with stand_ins.quick_command() as line, running(script, folder, command=line, **options) as (host, pid):
+        yield host, stand_ins.sidecar_pid(line, pid), pid
+
+
 def signal_both(host, pid):
     """Return once the sidecar has taken its signal."""
     os.kill(pid, signal.SIGTERM)
@@ -134,12 +143,12 @@ def refuse_writes(pid):
 @pytest.mark.parametrize("client", BOTS)
 def test_a_host_says_goodbye_after_sigterm_to_both(client, stops, tmp_path):
     for _ in range(stops):
-        with running(BOTS[client], tmp_path) as (host, pid):
+        with running_with_fork(BOTS[client], tmp_path) as (host, pid, child):
             signal_both(host, pid)
             out, err = host.communicate("\n", timeout=DEADLINE_S)
             assert (host.returncode, err) == (0, "")
-            assert json.loads(out) == [pid, None]  # The same process has served it, and has saved everything.
-    with Kukuri.open("bot", data_dir=tmp_path, config=CONFIG, command=command(), env=ENV) as node:
+            assert json.loads(out) == [child, None]  # The same process has served it, and saved everything.
+    with Kukuri.open("bot", data_dir=tmp_path, config=CONFIG, command=command(), env=USUAL_ENV) as node:
         assert node.join("bots", history=True).count() == stops
 
 
@@ -179,7 +188,7 @@ def test_a_sidecar_is_restarted_after_its_grace():
 @pytest.mark.parametrize("case", ["json", "text", "onLog", "closed stderr"])
 def test_node_tells_of_a_disk_that_takes_nothing(case, tmp_path):
     config = CONFIG | {"log": {"format": "text" if case == "text" else "json"}}
-    with running(WRITER, tmp_path, config=config, quiet=case == "onLog") as (host, pid):
+    with running_with_fork(WRITER, tmp_path, config=config, quiet=case == "onLog") as (host, pid, _):
         refuse_writes(pid)
         if case == "closed stderr":
             host.stderr.close()

@@ -10,6 +10,7 @@ import os
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -17,7 +18,7 @@ from tempfile import TemporaryDirectory
 from threading import Thread
 
 from peers import forking
-from peers.launcher import ROOT, from_source
+from peers.launcher import ROOT, command, from_source
 
 MAX_REQUEST_BYTES = 1 << 18
 
@@ -33,11 +34,31 @@ def served() -> Iterator[dict[str, str]]:
         thread = Thread(target=_accept, args=(door, Path(folder)))
         thread.start()
         try:
-            command = [sys.executable, "-IS", str(Path(__file__).with_name("stand_in.py")), folder]
-            yield {"KUKURI_TEST_STAND_IN": json.dumps(command)}
+            line = [sys.executable, "-IS", str(Path(__file__).with_name("stand_in.py")), folder]
+            yield {"KUKURI_TEST_STAND_IN": json.dumps(line)}
         finally:
             door.shutdown(socket.SHUT_RDWR)
             thread.join()
+
+
+@contextmanager
+def quick_command() -> Iterator[list[str]]:
+    """Yield a command by which any program starts a sidecar: that of a stand-in, if there can be one."""
+    if not (forking.IS_POSSIBLE and command() == from_source()):
+        yield command()
+        return
+    with served() as variables:
+        yield json.loads(variables["KUKURI_TEST_STAND_IN"])
+
+
+def sidecar_pid(line: list[str], pid: int) -> int:
+    """Return the pid of the sidecar behind a process of ``quick_command``, once that has answered."""
+    if line == command():
+        return pid
+    link = Path(line[-1], str(pid))
+    while not link.is_symlink():  # It is made right after the fork.
+        time.sleep(0.01)
+    return int(link.readlink().name)
 
 
 def _accept(door: socket.socket, folder: Path) -> None:

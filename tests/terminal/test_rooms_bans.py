@@ -16,7 +16,8 @@ from kukuri_sidecar.terminal.arguments import make_parser
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.session import profile_path
 from kukuri_sidecar.wire.ids import TopicId
-from peers.launcher import ROOT, command
+from peers import stand_ins
+from peers.launcher import ROOT
 
 ID, OTHER = "3fa9c01b77" + "ab" * 27, "cd" * 32
 
@@ -115,7 +116,8 @@ def test_the_guides_procedures_carry_the_bans_over(tmp_path, old, new):
     log = store(tmp_path / new, ID) if new == "keeper" else tmp_path / new / "none"
     guide = blocks(ROOT / "docs/guides/keeper-operations.md", "sh")
     (script,) = [one for one in guide if f"--data-dir {new} --ban\n" in one]
-    script = script.replace("kukuri-sidecar", shlex.join(command()))
     environment = os.environ | {"PYTHONPATH": str(ROOT / "sidecar"), "COLUMNS": "40"}
-    subprocess.run(["sh", "-ec", script], cwd=tmp_path, env=environment, check=True)
+    with stand_ins.quick_command() as line:
+        script = script.replace("kukuri-sidecar", shlex.join(line))
+        subprocess.run(["sh", "-ec", script], cwd=tmp_path, env=environment, check=True)
     assert (bans(tmp_path / new), log.exists()) == ({ID: "deleted", OTHER: "deleted"}, False)
