@@ -16,8 +16,9 @@ export function portMain(port) {
   });
 }
 
+/** Asks less often in a long wait, as most questions are calls. */
 export async function until(isTrue) {
-  for (const begin = performance.now(); !(await isTrue()); await sleep(20)) {
+  for (let begin = performance.now(), turn = 0; !(await isTrue()); await sleep(Math.min(20 + 5 * turn++, 100))) {
     assert.ok(performance.now() - begin < 60_000, `never: ${isTrue}`);
   }
 }
