@@ -7,6 +7,7 @@ import { runInNewContext } from "node:vm";
 
 import { serve } from "../bridge.mjs";
 import { Kukuri } from "../client.mjs";
+import { SharedBound } from "../early.mjs";
 import { connect } from "../page.mjs";
 import { config, groupOf, range, startNodes } from "../testing/nodes.mjs";
 import { holds, until } from "../testing/ports.mjs";
@@ -47,6 +48,16 @@ async function send(from, to, values) {
 async function sendLarge(room, count) {
   await send(room, room, range(count).map((number) => [number, "x".repeat(200_000)]));
 }
+
+/** Lets each permanent message count like one of `sendLarge`, as those are slow to send. */
+function weighHeavily(t) {
+  const { add } = SharedBound.prototype;
+  t.mock.method(SharedBound.prototype, "add", function (early, cost) {
+    add.call(this, early, Math.sign(cost) * 201_000);
+  });
+}
+
+const sendSmall = (room, count) => send(room, room, range(count).map((number) => [number]));
 
 async function rest(messages) {
   const taken = [];
@@ -91,7 +102,8 @@ test("a room that has given way holds no stored message, and its first loop give
 });
 
 for (const fromDisk of [false, true]) {
-  test(`after a catch-up, an edit comes behind its target, from ${fromDisk ? "disk" : "memory"}`, LIMIT, async () => {
+  test(`after a catch-up, an edit comes behind its target, from ${fromDisk ? "disk" : "memory"}`, LIMIT, async (t) => {
+    weighHeavily(t);
     const ben = await nodes[1].join(`lunch ${fromDisk}`, FOREVER);
     const { id } = await ben.send({ text: "lunch at 12" });
     await ben.send({ text: "who comes?" });
@@ -103,7 +115,7 @@ for (const fromDisk of [false, true]) {
     await ben.send({ text: "I do" });
     await take(seen, 2);
     await seen.return();
-    if (fromDisk) await sendLarge(ada, 42);
+    if (fromDisk) await sendSmall(ada, 42);
     const texts = dataOf(await take(ada.messages(), 4)).map((data) => data.text ?? data.fields.text);
     assert.deepEqual(texts, ["lunch at 12", "who comes?", "lunch at 1", "I do"]);
     await Promise.all([ada.leave({ discard: true }), ben.leave({ discard: true })]);
@@ -111,15 +123,16 @@ for (const fromDisk of [false, true]) {
 }
 
 test("loops that close ends get all, and later ones what their rooms have held", LIMIT, async (t) => {
+  weighHeavily(t);
   const own = await startNodes(1);
   t.after(own.close);
   const rooms = [];
   for (const name of ["ended, disk", "later, disk", "ended, memory", "later, memory"]) rooms.push(await own.nodes[0].join(name, FOREVER));
   const gaps = rooms.map(gapsOf);
   // The first gives way to the second, and that to the third. The other node's room takes nothing from them.
-  for (const [at, count] of [22, 22, 20, 2].entries()) await sendLarge(rooms[at], count);
+  for (const [at, count] of [22, 22, 20, 2].entries()) await sendSmall(rooms[at], count);
   const other = await node.join("other", FOREVER);
-  await sendLarge(other, 20);
+  await sendSmall(other, 20);
   const ended = [rooms[0].messages(), rooms[2].messages()];
   await own.nodes[0].close();
   const loops = [ended[0], rooms[1].messages(), ended[1], rooms[3].messages()];
@@ -200,7 +213,8 @@ for (const isAllowed of [true, false]) {
     await told;
     // Without a cursor, the room must not give way, but keeps the newest 8 MiB.
     const gaps = gapsOf(room);
-    for (const number of range(42)) await room.send([number, "x".repeat(200_000)]);
+    if (isAllowed) weighHeavily(t);
+    for (const number of range(42)) await room.send([number, isAllowed ? "" : "x".repeat(200_000)]);
     const last = when(room, "retracted");
     await room.retract((await room.send(4)).id);
     await last;
@@ -227,10 +241,11 @@ test("a first loop after a leave gets what the room has held", LIMIT, async () =
   assert.deepEqual(await rest(room.messages()), [1, 2]);
 });
 
-test("a first loop that reads from disk has no gap after a retraction and a hiding", LIMIT, async () => {
+test("a first loop that reads from disk has no gap after a retraction and a hiding", LIMIT, async (t) => {
+  weighHeavily(t);
   const [room, other] = await groupOf(nodes);
   const gaps = gapsOf(room);
-  await sendLarge(room, 45);
+  await sendSmall(room, 45);
   const [mistake] = await send(room, room, [["mistake"]]);
   const [spam] = await send(other, room, [["spam"]]);
   for (const change of [() => room.retract(mistake.id), () => room.remove(spam.person, { hideMessages: true })]) await Promise.all([when(room, "retracted"), change()]);

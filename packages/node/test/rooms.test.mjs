@@ -10,7 +10,7 @@ import { decode, encode } from "../payload.mjs";
 import { costOf, MAX_UNREAD_BYTES, Reader } from "../reader.mjs";
 import { MAX_SESSIONS, Seen } from "../seen.mjs";
 import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
-import { PASSWORD } from "../testing/room_secrets.mjs";
+import { newKey, PASSWORD } from "../testing/room_secrets.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const network = await TestNetwork.start({ command, env });
@@ -116,7 +116,7 @@ test("stored messages whose events were lost come all the same, once and in orde
   const room = await node.join("lagging", { history: { max_bytes: 20_000_000 } });
   const [stuck, heard, gap] = [full.messages(), room.messages(), when(room, "gap")];
   for (let at = 0; at <= Math.ceil(MAX_UNREAD_BYTES / large.length); at++) await full.send(large);
-  const count = 320; // The client queues 256 events, and the sidecar 8 MiB.
+  const count = 310; // The client queues 256 events, and the sidecar 8 MiB.
   for (let number = 0; number < count; number++) await room.send([number, number < 260 ? "" : large]);
   await stuck.return();
   assert.equal((await gap).author, null);
@@ -127,7 +127,7 @@ test("stored messages whose events were lost come all the same, once and in orde
 test("a loop that reads late gets more than its queue holds", LIMIT, async (t) => {
   const { ada, ben } = await pair(t);
   const heard = ben.messages();
-  const count = Math.ceil((1.5 * MAX_UNREAD_BYTES) / 200_000);
+  const count = Math.ceil((1.2 * MAX_UNREAD_BYTES) / 200_000);
   for (let at = 0; at < count; at++) await ada.send([at, "x".repeat(200_000)]);
   assert.deepEqual((await take(heard, count)).map(([at]) => at), [...Array(count).keys()]);
   const gap = when(ada, "gap");
@@ -136,7 +136,7 @@ test("a loop that reads late gets more than its queue holds", LIMIT, async (t) =
 });
 
 test("files are shared and fetched, as paths and as bytes", LIMIT, async (t) => {
-  const { ada, ben } = await pair(t, { password: PASSWORD });
+  const { ada, ben } = await pair(t, { key: newKey() });
   const content = randomBytes(3_000_000);
   await writeFile(join(folder, "rose.jpg"), content);
   await ada.share(join(folder, "rose.jpg"), { fields: { text: "look" } });

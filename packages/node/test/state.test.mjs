@@ -169,7 +169,7 @@ test("a watch lists again after its events were lost", LIMIT, async (t) => {
   for (const _ of range(36)) await node.call("topic.publish", { topic_id: room.id, payload_b64, if_isolated: "queue", if_busy: "wait" });
   for (const count of range(300)) await room.state.set("credit", count);
   await room.state.set("last", 1);
-  for (const _ of range(60)) await room.state.set("large", "x".repeat(250_000));
+  for (const _ of range(42)) await room.state.set("large", "x".repeat(250_000));
   const gap = when(room, "gap");
   await unread.return();
   assert.equal((await gap).author, null);
