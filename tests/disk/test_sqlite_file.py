@@ -14,7 +14,7 @@ from random import Random
 import pytest
 
 from disk.kit import check_files, replace_by_copies
-from kukuri_sidecar.node.storage import sqlite_file, sqlite_scrub
+from kukuri_sidecar.node.storage import open_files, sqlite_file, sqlite_scrub
 from kukuri_sidecar.node.storage.open_files import BUSY_OPENINGS, QUIET_FILES
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_file import CACHED_FILES, SqliteFile
@@ -112,9 +112,11 @@ def test_sixty_quiet_rooms_keep_few_connections(writer, opened):
 
 @pytest.mark.parametrize(("use", "most"), [(add, MAX_OPEN_FILES), (count, MAX_READ_FILES)])
 @pytest.mark.parametrize("more", [-1, 0, 1])
-def test_files_that_are_used_in_turn_come_to_stay_open(writer, opened, use, most, more):
+def test_files_that_are_used_in_turn_come_to_stay_open(writer, opened, monkeypatch, use, most, more):
+    rounds = 3 if more else BUSY_OPENINGS  # Openings are slow, so only one size takes the real number.
+    monkeypatch.setattr(open_files, "BUSY_OPENINGS", rounds)
     files, pool = closed_files(writer, most + more), writer.writing if use is add else writer.reading
-    for file in files * BUSY_OPENINGS:
+    for file in files * rounds:
         use(file)
     assert len(pool) == min(len(files), most)
     pool.age()

@@ -19,7 +19,7 @@ from kukuri_sidecar.wire.base_n import encode_base32
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.pasted import clean_address, clean_peer
 from kukuri_sidecar.wire.ticket import encode_ticket, parse_peer
-from peers.sidecar import RpcError, Sidecar
+from peers.sidecar import RpcError, Sidecar, node
 
 Paste = Callable[[str], str]
 
@@ -141,6 +141,12 @@ async def pair() -> AsyncIterator[list[Sidecar]]:
         yield hosts
 
 
+@pytest.fixture(scope="module")
+async def ours() -> AsyncIterator[Sidecar]:
+    async with node(config={"enable_dht": False}) as host:
+        yield host
+
+
 @pytest.mark.anyio
 class TestRpc:
     @every_peer_form
@@ -176,8 +182,8 @@ class TestRpc:
 
     @every_form
     @pytest.mark.virtual
-    async def test_topic_ids(self, pair: list[Sidecar], paste: Paste) -> None:
-        ours, topic = pair[0], new_topic()
+    async def test_topic_ids(self, ours: Sidecar, paste: Paste) -> None:
+        topic = new_topic()
         text = paste(topic)
         number = (await ours.call("events.subscribe", topic_ids=[text]))["subscription"]
         assert (await ours.join(text, mode="signed", history={}))["topic_id"] == topic
@@ -192,15 +198,15 @@ class TestRpc:
 
     @every_form
     @pytest.mark.virtual
-    async def test_configuration(self, pair: list[Sidecar], paste: Paste) -> None:
+    async def test_configuration(self, ours: Sidecar, paste: Paste) -> None:
         with black_hole() as address:
-            await pair[0].call("config.set", patch={"dht": {"bootstrap_nodes": [paste(address)]}})
-            assert (await pair[0].call("config.get"))["config"]["dht"]["bootstrap_nodes"] == [address]
+            await ours.call("config.set", patch={"dht": {"bootstrap_nodes": [paste(address)]}})
+            assert (await ours.call("config.get"))["config"]["dht"]["bootstrap_nodes"] == [address]
 
     @pytest.mark.virtual
-    async def test_refusals(self, pair: list[Sidecar]) -> None:
+    async def test_refusals(self, ours: Sidecar) -> None:
         for text, segment, reason in REFUSED:
-            details = await refused(pair[0], "invalid_peer", "peer.connect", peer=text)
+            details = await refused(ours, "invalid_peer", "peer.connect", peer=text)
             assert details["segment"] == segment
             assert reason in details["reason"]
 

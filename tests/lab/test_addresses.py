@@ -55,9 +55,9 @@ async def has_relay(host):
     return bool((await host.call("node.ticket", include="relay"))["ticket"])
 
 
-async def homes(stack, family, others):
+async def homes(stack, family, others, dht_nodes=20):
     """Return the configuration, Ada's old and new home with those of the others, and her configuration."""
-    net, config = await stack.enter_async_context(internet(rtt_s=0.01, nodes=20))
+    net, config = await stack.enter_async_context(internet(rtt_s=0.01, nodes=dht_nodes))
     records = net.host()
     await stack.enter_async_context(
         serving("pkarr-relay", "--bind", f"{records.address}:80", prefix=records.prefix)
@@ -78,7 +78,7 @@ async def homes(stack, family, others):
 async def test_a_removed_member_gets_no_packet_after_a_move(tmp_path, family, direct_with):
     counts = Counter()
     async with AsyncExitStack() as stack:
-        config, (old_home, new_home, den, bens), ada_config = await homes(stack, family, 2)
+        config, (old_home, new_home, den, bens), ada_config = await homes(stack, family, 2, dht_nodes=12)
         ben = await stack.enter_async_context(node(prefix=bens.prefix, config=config))
         eve = await stack.enter_async_context(node(prefix=den.prefix, config=config))
         tasks = await stack.enter_async_context(anyio.create_task_group())

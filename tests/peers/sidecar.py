@@ -54,9 +54,14 @@ class RpcError(Exception):
 
 
 @cache
+def _document() -> Json:
+    return json.loads((ROOT / "rpc-schema" / "openrpc.json").read_text())
+
+
+@cache
 def declared_errors(method: str) -> frozenset[str]:
     """Return the error kinds that the API documents for a method."""
-    document = json.loads((ROOT / "rpc-schema" / "openrpc.json").read_text())
+    document = _document()
     own = [error for one in document["methods"] if one["name"] == method for error in one["errors"]]
     return frozenset(error["$ref"].rpartition("/")[2] for error in [*own, *document["x-common-errors"]])
 

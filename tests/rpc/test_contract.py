@@ -6,6 +6,7 @@ Every response must be the declared result or a declared error, and the process 
 import json
 import re
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 import jsonschema
@@ -188,10 +189,17 @@ def ask(host: Host, method: str, cases: list[Json]) -> Iterator[tuple[Json, Json
             yield asked.pop(answer["id"]), answer
 
 
+@cache
+def validator_of(method: str) -> jsonschema.protocols.Validator:
+    schema = {**METHODS[method]["result"]["schema"], "components": DOCUMENT["components"]}
+    kind = jsonschema.validators.validator_for(schema)
+    kind.check_schema(schema)
+    return kind(schema)
+
+
 def conforms(method: str, answer: Json) -> None:
     if "result" in answer:
-        shape = METHODS[method]["result"]["schema"]
-        jsonschema.validate(answer["result"], {**shape, "components": DOCUMENT["components"]})
+        validator_of(method).validate(answer["result"])
         return
     error = answer["error"]
     declared = DOCUMENT["components"]["errors"][error["data"]["kind"]]
