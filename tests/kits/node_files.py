@@ -34,7 +34,6 @@ FORKED = {
     "inspector",
     "keep",
     "keychain",
-    "leaving",
     "moderation",
     "own_writes",
     "packaged",
@@ -51,7 +50,6 @@ FORKED = {
     "secrets",
     "state",
     "streams",
-    "strict",
     "tables",
     "tables_edits",
     *("groups", "hooks", "lasting_rooms", "loops", "notifications", "private_files", "provider", "queries"),
@@ -101,14 +99,9 @@ class NodeRun(pytest.Item):
         line = ["node", "--test-reporter=tap", self.path]  # `--test` would start a second Node for the file.
         if pattern := self.config.option.node_test:
             line.insert(1, f"--test-name-pattern={pattern}")
-        env = dict(os.environ)
-        if not self.get_closest_marker(
-            "long"
-        ):  # These reach no registry, and reading it doubles Node's start.
-            env.pop("NODE_EXTRA_CA_CERTS", None)
         with stand_ins.served() if self.name == "forked" else nullcontext({}) as more:
             done = subprocess.run(
-                line, cwd=ROOT, env=env | more, capture_output=True, encoding="utf-8", errors="replace"
+                line, cwd=ROOT, env=os.environ | more, capture_output=True, encoding="utf-8", errors="replace"
             )
         passed = re.search(r"^# pass ([1-9]\d*)", done.stdout, re.MULTILINE)
         if done.returncode or not passed:
