@@ -22,6 +22,7 @@ class Served:
         self.laptop, self.endpoint_id = laptop, laptop.id
         self.file = laptop.town.new_folder() / "invitations"
         self._logs = SimpleNamespace(stderr=BytesIO())
+        self._unwatched = None  # Looking at the file costs CPU time, so that begins with its first change.
 
     @property
     def address(self):
@@ -38,6 +39,10 @@ class Served:
     async def give(self, *lines):
         """Rewrite the file, and wait until the keeper has read it."""
         self._write(lines)
+        given, self._unwatched = self._unwatched, None
+        if given:
+            with self.laptop._running():
+                self.laptop.sidecar.tasks.start_soon(_follow_changes, self._keeper, given, self._logs)
         await sleep(3 * POLL_S)
 
     def _write(self, lines):
@@ -57,7 +62,7 @@ class Served:
         problems = await self._keeper.start(given.topics, terms, lower)
         for problem in (*self._keeper.warnings, *given.problems, *problems):
             self._say(problem)
-        sidecar.tasks.start_soon(_follow_changes, self._keeper, given, self._logs)
+        self._unwatched = given
 
 
 async def serve(
