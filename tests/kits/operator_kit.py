@@ -11,10 +11,12 @@ import pytest
 
 from e2e.groups import create
 from e2e.hosts import until
+from kukuri_sidecar.assembly.servers import enrolled as desk
 from kukuri_sidecar.assembly.servers.enrolled_marks import MARKS_FOLDER, Marks
 from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.assembly.servers.kept_rooms import measure
 from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.rooms.enrolment import applicant, service
 from kukuri_sidecar.terminal import rooms as command
 from kukuri_sidecar.wire.enrolment import Request, Step, encode_request
 from kukuri_sidecar.wire.ids import EndpointId
@@ -22,6 +24,20 @@ from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
 
 FIXED_PORT = NO_SERVERS | {"net": {"bind_v4": "0.0.0.0:4433"}}
+HASTE = 5
+MEASURE_S, WAIT_S, SETTLE_S = desk.MEASURE_S / HASTE, desk.WAIT_S / HASTE, service.SETTLE_S / HASTE
+
+
+def hurry(patch):
+    """Shorten the timers of enrolment on both sides to the values above, as idle seconds cost CPU time."""
+    timers = {
+        desk: ("MEASURE_S", "WAIT_S"),
+        service: ("SETTLE_S",),
+        applicant: ("ATTEMPT_S", "ANSWER_S", "FIRST_RETRY_S", "LAST_RETRY_S"),
+    }
+    for module, names in timers.items():
+        for name in names:
+            patch.setattr(module, name, getattr(module, name) / HASTE)
 
 
 async def open_keeper(town, config=None, **options):

@@ -8,6 +8,7 @@ from e2e.groups import bring, create, invite, put, reads, say
 from e2e.hosts import holds, until
 from e2e.kept_files import fetch, kept, share
 from kits.enrolment_kit import app, findings, gets, keepers_of, open_keeper, saved
+from kits.operator_kit import WAIT_S, hurry
 from kukuri_sidecar.assembly.servers import allowances
 from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.assembly.servers.kept_rooms import measure
@@ -163,14 +164,15 @@ async def test_a_kill_at_any_step_leaves_one_keeper_and_no_open_invitation(town,
 
 
 @in_town
-async def test_removing_a_keeper_ends_the_asking_until_an_admin_enrols_again(town):
+async def test_removing_a_keeper_ends_the_asking_until_an_admin_enrols_again(town, monkeypatch):
+    hurry(monkeypatch)
     served, by_hand = await open_keeper(town, enrol=False), await app(town)
     ada = await app(town, served)
     await bring(ada, topic := await create(ada), by_hand, "keeper")
     await ada.call("group.remove", topic_id=topic, endpoint_id=by_hand.endpoint_id)
     served = await restart(served, enrol=True)
     for _ in range(2):
-        await sleep(60)
+        await sleep(15)
         assert await keepers_of(ada, topic) == []
         await ada.call("group.enrol", topic_id=topic)
         await gets(ada, topic, served)
@@ -288,7 +290,8 @@ async def test_a_group_that_gets_a_line_in_the_file_keeps_its_data(town):
 
 @pytest.mark.parametrize("is_running", [True, False])
 @in_town
-async def test_a_deleted_group_is_gone_and_refused(town, is_running):
+async def test_a_deleted_group_is_gone_and_refused(town, monkeypatch, is_running):
+    hurry(monkeypatch)
     ada = await app(town, served := await open_keeper(town))
     topic, other = [await gets(ada, await create(ada), served) for _ in range(2)]
     assert await kept(ada, topic, await share(ada, topic, b"a rose")) == "kept"
@@ -297,7 +300,7 @@ async def test_a_deleted_group_is_gone_and_refused(town, is_running):
     _delete_enrolled(served.laptop._profile, TopicId.from_hex(topic))
     served = served if is_running else await serve(served.laptop, enrol=True)
     town.skip_days(2)
-    await sleep(90)
+    await sleep(20)
     assert (await offer(ada, served, topic), stored(served), saved(served)) == (False, {other}, {other})
     (row,) = EnrolledTable(served.laptop._profile).read("kept")
     assert town.unix_s - row.used_ms / 1000 < 100
@@ -308,12 +311,13 @@ async def test_a_deleted_group_is_gone_and_refused(town, is_running):
 )
 @in_town
 async def test_a_caller_at_a_limit_leaves_the_others_served(town, monkeypatch, limit):
+    hurry(monkeypatch)
     monkeypatch.setattr(allowances, limit, 2)
     served = await open_keeper(town, NO_SERVERS | {"limits": {"topics": 8}})
     eve, ada = await app(town, served), await app(town, served)
     assert [await offer(eve, served) for _ in range(3)] == [True, True, False]
     await gets(ada, await create(ada), served, 150 if limit == "MAX_WAITING" else 3)
-    await sleep(60)
+    await sleep(WAIT_S + 5)
     assert await offer(eve, served) == (limit != "NETWORK_GROUPS_PER_DAY")
 
 

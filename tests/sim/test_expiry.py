@@ -6,12 +6,15 @@ import sqlite3
 from argparse import Namespace
 from asyncio import sleep
 from contextlib import closing
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
 from e2e.groups import create, invite, put, say
 from e2e.kept_files import kept, share
+from kits.operator_kit import MEASURE_S, hurry
 from kukuri_sidecar.assembly.servers import expiry
+from kukuri_sidecar.assembly.servers.enrolled import Enrolled
 from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.assembly.servers.kept_rooms import measure
 from kukuri_sidecar.terminal import rooms
@@ -23,14 +26,15 @@ from sim.town.keeper import serve
 from sim.town.system import full_disk
 from sim.town.town import in_town
 
-DAY_S = 120
+DAY_S = 4 * MEASURE_S
 TERMS = {"enrol": True, "expire": 3}
 
 
 @pytest.fixture(autouse=True)
 def short_days(monkeypatch):
+    hurry(monkeypatch)
     monkeypatch.setattr(expiry, "DAY_S", DAY_S)
-    monkeypatch.setattr(expiry, "SAVE_S", 30)
+    monkeypatch.setattr(expiry, "SAVE_S", MEASURE_S)
 
 
 async def open_keeper(town, **options):
@@ -64,7 +68,7 @@ async def abandoned(town, **options):
     await say(ada, topic, b"hello")
     assert await kept(ada, topic, await share(ada, topic, b"a rose")) == "kept"
     await ada.laptop.quit()
-    await sleep(31)
+    await sleep(MEASURE_S + 1)
     town.skip_days(1)
     return served, ada, topic, ben
 
@@ -80,16 +84,16 @@ async def again(served, ben, **options):
 @in_town
 async def test_an_abandoned_group_is_erased_and_returns_with_its_member(town, caplog):
     served, ada, topic, _ = await abandoned(town)
-    await sleep(3 * DAY_S - 32)
+    await sleep(3 * DAY_S - MEASURE_S - 2)
     assert topic in stored(served)
-    await sleep(62)
+    await sleep(2 * MEASURE_S + 2)
     folder = served.laptop._profile
     assert (len(stored(served)), topic in stored(served), EnrolledTable(folder).banned()) == (1, False, set())
     assert [one for one in folder.rglob("*") if topic in str(one)] == []
     assert caplog.text.count("is erased") == 1
     await ada.laptop.start()
     assert (await ada.call("group.members", topic_id=topic))["keepers"] == [served.endpoint_id]
-    await sleep(90)
+    await sleep(20)
     assert (topic in stored(served), await findings(ada, topic)) == (True, [])
     assert served.endpoint_id in ada.laptop.neighbors(topic)
 
@@ -102,7 +106,7 @@ async def test_the_bound_is_exact(town):
     await member(town, served)
     enrolled = served._keeper._enrolled
     row = next(iter(enrolled.rows.values()))
-    await sleep(61)
+    await sleep(2 * MEASURE_S + 1)
     counter = expiry.Expiry(enrolled._node, enrolled.rows, 3, enrolled._table, enrolled._call)
     due = []
     for passed_s in (0, DAY_S, DAY_S, DAY_S - 1, 1, 1):
@@ -117,20 +121,20 @@ async def test_no_date_suspension_or_silence_counts_and_short_runs_add_up(town):
     served, _, topic, ben = await abandoned(town)
     for days in (-400, 800):
         town.skip_days(days)
-        await sleep(31)
+        await sleep(MEASURE_S + 1)
     await ben.laptop.quit()
     served.laptop.sleep()
     await sleep(9 * DAY_S)
     served.laptop.wake(has_clock_stopped=False)
     await sleep(4 * DAY_S)
     await ben.laptop.start()
-    await sleep(31)
+    await sleep(MEASURE_S + 1)
     seen = []
     for _ in range(6):
         await served.laptop.kill()
         town.skip_days(100)
         served = await again(served, ben)
-        await sleep(61)
+        await sleep(2 * MEASURE_S + 1)
         seen.append(topic in stored(served))
     assert (seen[:3], seen[-1]) == ([True] * 3, False)
 
@@ -140,11 +144,13 @@ async def test_no_date_suspension_or_silence_counts_and_short_runs_add_up(town):
 async def test_a_count_that_may_have_missed_a_visit_starts_again(town, between):
     served, ada, topic, ben = await abandoned(town)
     await sleep(2 * DAY_S)
-    if between == "a visit and a kill":
-        await ada.laptop.start()
-        await sleep(5)
-        await ada.laptop.quit()
-    await served.laptop.kill()
+    # The kill comes before the next measurement, which would also save the visit.
+    with patch.object(Enrolled, "_measure", AsyncMock()), patch.object(Enrolled, "_expire", AsyncMock()):
+        if between == "a visit and a kill":
+            await ada.laptop.start()
+            await sleep(5)
+            await ada.laptop.quit()
+        await served.laptop.kill()
     folder = served.laptop._profile
     if between == "a copy":
         shutil.copytree(folder, copy := town.new_folder() / "copy")
@@ -158,7 +164,7 @@ async def test_a_count_that_may_have_missed_a_visit_starts_again(town, between):
     served = await again(served, ben)
     await sleep(3 * DAY_S - 2)
     assert topic in stored(served)
-    await sleep(62)
+    await sleep(2 * MEASURE_S + 2)
     assert topic not in stored(served)
 
 
@@ -211,7 +217,7 @@ async def test_a_ban_is_listed_and_lifted(town, capsys, is_running):
     await sleep(3)
     await ada.laptop.start()
     await ada.call("group.enrol", topic_id=topic)
-    await sleep(60)
+    await sleep(15)
     assert (stored(served), await findings(ada, topic)) == ({topic}, [])
 
 

@@ -12,11 +12,14 @@ from e2e.groups import bring, invite, put, reads, say
 from e2e.kept_files import fetch, kept, share
 from kits.operator_kit import (
     FIXED_PORT,
+    MEASURE_S,
+    WAIT_S,
     app,
     copy_of,
     enrolled,
     files_of,
     findings,
+    hurry,
     keys_of,
     lose_table,
     marks,
@@ -42,13 +45,15 @@ from sim.town.keeper import serve
 from sim.town.system import full_disk
 from sim.town.town import in_town
 
-DAY_S = 60
+DAY_S = 2 * MEASURE_S
 SMALL, LARGE = 1 << 18, 1 << 20
+OVERSIZE = 140_000  # Files get half of a quota, so SMALL has no room for this.
 EXPIRY = {"expire": 1, "lower": {"expire": 1}}
 
 
 @pytest.fixture(autouse=True)
 def short_days(monkeypatch):
+    hurry(monkeypatch)
     monkeypatch.setattr(expiry, "DAY_S", DAY_S)
 
 
@@ -60,10 +65,10 @@ async def with_photo(host, served, size=600):
     return topic, photo
 
 
-async def unclaimed(town, **options):
+async def unclaimed(town, size=600, **options):
     """Return a stopped keeper that has lost its table, and a member of its group who is away."""
     ada = await app(town, served := await open_keeper(town, **options))
-    topic, photo = await with_photo(ada, served, 100_000)
+    topic, photo = await with_photo(ada, served, size)
     for one in (ada, served):
         await one.laptop.quit()
     lose_table(served)
@@ -82,7 +87,7 @@ def sealed_files(served, topic):
 async def test_a_disk_that_reports_no_free_byte_stops_no_keeper(town, monkeypatch, total):
     ada = await app(town, served := await open_keeper(town, total=total))
     monkeypatch.setattr(shutil, "disk_usage", lambda path: (0, 0, 0))
-    await sleep(31)
+    await sleep(MEASURE_S + 1)
     await served.laptop.quit()
     await enrolled(ada, served := await serve(served.laptop, enrol=True, total=total))
     assert served._keeper.figures().get("limit_bytes") == (total and 800_000)
@@ -96,7 +101,7 @@ async def test_a_keeper_starts_on_a_full_disk_and_saves_its_quota_and_marks_late
     shutil.rmtree(served.laptop._profile / MARKS_FOLDER)
     with unwritable("table", "marks"), full_disk(served.laptop):
         await meets(ada, topic, served := await serve(served.laptop, enrol=True, quota=LARGE, **EXPIRY))
-    await sleep(31)
+    await sleep(MEASURE_S + 1)
     assert (rows(served)[topic].quota_bytes, marks(served)) == (LARGE, {topic: "enrolled"})
 
 
@@ -106,7 +111,7 @@ async def test_a_group_enrols_although_it_cannot_be_marked_yet(town):
     with unwritable("marks"):
         topic = await enrolled(ada, served)
         assert (rows(served)[topic].state, marks(served)) == ("kept", {})
-    await sleep(31)
+    await sleep(MEASURE_S + 1)
     assert marks(served) == {topic: "enrolled"}
 
 
@@ -139,10 +144,11 @@ async def test_a_group_expires_on_a_full_disk(town):
     with unwritable("table", "marks", while_=lambda: files_of(served, topic)):
         served = await serve(served.laptop, enrol=True, **EXPIRY)
         await meets(ben, other, served)
+        assert files_of(served, topic)
         with full_disk(served.laptop):
-            await sleep(DAY_S + 62)
+            await sleep(DAY_S + 2 * MEASURE_S + 2)
         assert files_of(served, topic) == {}
-    await sleep(31)
+    await sleep(MEASURE_S + 1)
     assert (set(rows(served)), set(marks(served)), stored(served)) == ({other},) * 3
 
 
@@ -200,7 +206,7 @@ async def test_older_databases_beside_the_logs_of_a_killed_keeper_fill_up_again(
         path.write_bytes(content)
     put_back()
     await meets(ada, topic, served := await serve(served.laptop, enrol=True))
-    await sleep(60)
+    await sleep(20)
     assert (await kept(ada, topic, photo), await findings(ada, topic)) == ("kept", [])
     await ada.laptop.quit()
     await ben.laptop.start()
@@ -209,7 +215,7 @@ async def test_older_databases_beside_the_logs_of_a_killed_keeper_fill_up_again(
 
 @in_town
 async def test_nothing_touches_an_unclaimed_group_until_its_key_is_offered(town):
-    served, ada, topic, photo = await unclaimed(town)
+    served, ada, topic, photo = await unclaimed(town, 100_000)
     before, shared = files_of(served, topic), 110_000
     served = await serve(served.laptop, enrol=True, **EXPIRY, quota=1 << 16, files_bytes=shared)
     eve = await app(town, served)
@@ -217,7 +223,7 @@ async def test_nothing_touches_an_unclaimed_group_until_its_key_is_offered(town)
     await served.give(await invite(eve, own, role="keeper"))
     assert await kept(eve, own, await share(eve, own, bytes(50_000))) == "kept"
     assert not await offer(eve, served, topic)
-    await sleep(DAY_S + 62)
+    await sleep(DAY_S + 2 * MEASURE_S + 2)
     assert (files_of(served, topic), rows(served)) == (before, {})
     figures = served._keeper.figures()
     assert (figures["used_bytes"] > 100_000, figures["refusals_total"]["wrong-key"]) == (True, 1)
@@ -242,7 +248,7 @@ async def test_a_removed_member_who_offers_an_unclaimed_group_first_does_no_harm
     served = await serve(served.laptop, enrol=True)
     await eve.laptop.start()
     assert [await offer(eve, served, topic, key) for key in (bytes(32), access_key)] == [False, True]
-    await sleep(60)
+    await sleep(WAIT_S + 5)
     await eve.laptop.quit()
     await ada.laptop.start()
     await meets(ada, topic, served)
@@ -257,7 +263,7 @@ async def test_an_adoption_that_fails_erases_nothing_and_is_tried_again(town, ob
     served = await serve(served.laptop, topics=["lobby"] * (obstacle == "no place"))
     with unwritable("table", while_=lambda: obstacle == "full disk"):
         await ada.laptop.start()
-        await sleep(90)
+        await sleep(20)
         assert (await findings(ada, topic), rows(served)) == (["keeper_refused"], {})
         await served.laptop.kill()
     assert len(sealed_files(served, topic)) == 1
@@ -267,7 +273,7 @@ async def test_an_adoption_that_fails_erases_nothing_and_is_tried_again(town, ob
 
 @in_town
 async def test_a_group_is_adopted_with_room_for_what_is_stored_whatever_its_mark_says(town):
-    served, ada, topic, photo = await unclaimed(town, quota=LARGE)
+    served, ada, topic, photo = await unclaimed(town, 100_000, quota=LARGE)
     (mark,) = (served.laptop._profile / MARKS_FOLDER).iterdir()
     mark.rename(mark.with_name(mark.name.replace(f".{LARGE}.", ".65536.")))  # 0.8.0 raises it unmarked.
     served = await serve(served.laptop)
@@ -283,7 +289,7 @@ async def test_a_quota_that_was_raised_after_the_copy_stays(town):
     await served.laptop.quit()
     put_back = copy_of(served)
     await meets(ada, topic, served := await serve(served.laptop, quota=LARGE))
-    assert await kept(ada, topic, await share(ada, topic, bytes(SMALL))) == "kept"
+    assert await kept(ada, topic, await share(ada, topic, bytes(OVERSIZE))) == "kept"
     for one in (ada, served):
         await one.laptop.quit()
     put_back()
@@ -308,7 +314,7 @@ async def test_a_copy_in_which_a_group_was_still_waiting_does_not_erase_it(town,
     assert rows(served)[topic].state == "waiting"
     served.laptop.config |= {"limits": {"topics": 1}}
     before, served = files_of(served, topic), await serve(served.laptop, topics=["lobby"])
-    await sleep(60)
+    await sleep(WAIT_S + 5)
     assert (files_of(served, topic), rows(served)) == (before, {})
 
 
@@ -383,12 +389,14 @@ async def test_a_copy_does_not_put_the_operators_room_under_a_quota_or_a_ban(tow
         rooms(served.laptop._profile, delete=topic)
     elif before == "expired":
         served = await serve(served.laptop, **EXPIRY)
-        await sleep(DAY_S + 92)
+        await sleep(DAY_S + 3 * MEASURE_S + 2)
         assert topic not in stored(served)
         await served.laptop.quit()
     served = await serve(served.laptop, line, files_bytes=LARGE)
     await ada.laptop.start()
-    assert await kept(ada, await meets(ada, topic, served), await share(ada, topic, bytes(SMALL))) == "kept"
+    assert (
+        await kept(ada, await meets(ada, topic, served), await share(ada, topic, bytes(OVERSIZE))) == "kept"
+    )
     access_key = keys_of(ada, topic).secret[32:]
     for one in (ada, served):
         await one.laptop.quit()
@@ -441,7 +449,7 @@ async def blocked(town):
     await meets(eve, topic, served)
     await eve.laptop.quit()
     await ada.laptop.start()
-    await sleep(30)
+    await sleep(10)
     return served, ada, topic
 
 
@@ -494,7 +502,7 @@ async def test_a_kept_group_that_cannot_be_joined_is_neither_erased_nor_expired(
     served.laptop.config |= {"limits": {"topics": 1}}
     before, served = files_of(served, topic), await serve(served.laptop, topics=["lobby"], **EXPIRY)
     await ben.call("peer.connect", peer=served.address)
-    await sleep(DAY_S + 62)
+    await sleep(DAY_S + 2 * MEASURE_S + 2)
     assert (files_of(served, topic), rows(served)[topic].state) == (before, "kept")
 
 
@@ -505,7 +513,7 @@ async def test_an_offer_that_runs_out_does_not_erase_what_has_become_the_operato
     topic = (await ada.call("group.create", name="own"))["topic_id"]
     assert await offer(eve, served, topic)
     await served.give(await invite(ada, topic, role="keeper"))
-    await sleep(60)
+    await sleep(WAIT_S + 5)
     assert (served.topic_ids, topic in stored(served)) == ([topic], True)
 
 
@@ -532,7 +540,7 @@ async def test_news_while_the_count_is_saved_stops_an_expiry(town, monkeypatch, 
 
     desk.rows[group_id] = desk.rows.pop(group_id)  # Its turn comes after that of Ben's group.
     monkeypatch.setattr(expiry.Expiry, "is_due", is_due_after_news)
-    await sleep(DAY_S + 62)
+    await sleep(DAY_S + 2 * MEASURE_S + 2)
     assert (has_come, topic in stored(served)) == ([news], True)
     assert news != "a hand-over under way" or desk.rows[group_id].state == "kept"
 
@@ -567,7 +575,7 @@ async def counter_of(town):
     ada, ben = await app(town, served), await app(town, served)
     topic, _ = await enrolled(ada, served), await enrolled(ben, served)
     await ada.laptop.quit()
-    await sleep(31)
+    await sleep(MEASURE_S + 1)
     town.skip_days(1)
     desk = served._keeper._enrolled
 
@@ -624,7 +632,7 @@ async def test_an_expiry_that_a_member_comes_too_late_for_does_not_take_the_keep
     ada = await app(town, served := await open_keeper(town, expire=1))
     topic = await enrolled(ada, served)
     (row := served._keeper._enrolled.rows[TopicId.from_hex(topic)]).state = "expired"
-    await sleep(31)
+    await sleep(MEASURE_S + 1)
     assert served._keeper._enrolled.rows.get(row.group_id) is not row
     assert (await ada.call("group.members", topic_id=topic))["keepers"] == [served.endpoint_id]
     await meets(ada, topic, served)

@@ -6,15 +6,22 @@ from asyncio import sleep
 import pytest
 
 from e2e.groups import bring, create, reads, say
+from kits.operator_kit import HASTE, SETTLE_S, hurry
 from kukuri_sidecar.assembly.servers.enrolled import Enrolled
 from kukuri_sidecar.assembly.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.errors import InvalidConfig
+from kukuri_sidecar.node.peers import leases
 from kukuri_sidecar.terminal.rooms import _delete_enrolled
 from kukuri_sidecar.wire.enrolment import Step, decode_request, rank
 from kukuri_sidecar.wire.ids import TopicId
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
 from sim.town.town import in_town
+
+
+@pytest.fixture(autouse=True)
+def short_timers(monkeypatch):
+    hurry(monkeypatch)
 
 
 @pytest.fixture
@@ -91,7 +98,7 @@ async def unlock(host, secret):
 
 async def recovered(host, secret):
     await host.call("account.join", secret=secret)
-    await sleep(20)
+    await sleep(10)
     return [one["topic_id"] for one in (await host.call("account.get"))["rooms"]]
 
 
@@ -108,9 +115,9 @@ async def test_members_who_have_each_other_bring_a_group_back_but_not_one_that_r
         await update(host, [served, other], copies=2)
     await say(ada, topic, b"hello")
     await ada.laptop.quit()
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     served = await wipe(served)
-    await sleep(90)
+    await sleep(45)
     assert (saved(served), saved(other)) == ({topic}, set())
     assert served.endpoint_id in ben.laptop.neighbors(topic) | cem.laptop.neighbors(topic)
 
@@ -126,14 +133,14 @@ async def test_an_older_copy_learns_of_a_new_member_and_a_new_group(town, tmp_pa
     served = await serve(served.laptop, enrol=True)
     for topic in (old, new := await create(ada)):
         await bring(ada, topic, ben)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     for one in (ada, served):
         await one.laptop.quit()
     await say(ben, old, b"hello")
     shutil.rmtree(profile)
     shutil.copytree(tmp_path / "copy", profile)
     served = await serve(served.laptop, enrol=True)
-    await sleep(90)
+    await sleep(2 * SETTLE_S)
     assert saved(served) == {old, new}
     await ben.laptop.quit()
     await ada.laptop.start()
@@ -145,20 +152,20 @@ async def test_a_healthy_start_asks_nothing_and_a_flapping_link_repeats_no_refus
     ada = await app(town, [served := await open_keeper(town)])
     for _ in range(3):
         await create(ada)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     await ada.laptop.quit()
     requests.clear()
     await ada.laptop.start()
-    await sleep(60)
+    await sleep(15)
     node = ada.laptop.sidecar.node
     assert (requests, node.enrolment._applicant) == ([], None)
     await wipe(served, enrol=False)
-    await sleep(700)
+    await sleep(140)
     assert Step.ASK in requests
     requests.clear()
     for _ in range(10):
         await ada.call("peer.connect", peer=served.address)
-        await sleep(25)
+        await sleep(SETTLE_S + 1)
         await ada.call("peer.disconnect", endpoint_id=served.endpoint_id)
     assert requests.count(Step.ASK) <= 3
 
@@ -167,12 +174,12 @@ async def test_a_healthy_start_asks_nothing_and_a_flapping_link_repeats_no_refus
 async def test_a_locked_account_has_a_note_until_it_is_back_at_a_wiped_keeper(town):
     ada = await app(town, [served := await open_keeper(town)])
     secret, topic = await new_account(ada), await create(ada)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     assert await note(ada) is None
     await ada.laptop.quit()
     served = await wipe(served, enrol=False)
     await ada.laptop.start()
-    for wait_s in (3, 30):
+    for wait_s in (3, 2 * SETTLE_S):
         await sleep(wait_s)
         assert "may bring nothing back" in await note(ada)
     await served.laptop.quit()
@@ -180,7 +187,7 @@ async def test_a_locked_account_has_a_note_until_it_is_back_at_a_wiped_keeper(to
     assert "may bring nothing back" in await note(ada)
     account, served = ada.laptop.sidecar.node.accounts.current, await serve(served.laptop, enrol=True)
     assert account._told["note"]  # What `account.changed` has last announced.
-    await sleep(120)
+    await sleep(50)
     assert (account._told["note"], await note(ada)) == (None, None)
     await ada.laptop.kill()
     assert await recovered(await app(town, [served]), secret) == [topic]
@@ -205,12 +212,12 @@ async def test_after_an_update_the_secret_works_and_everything_moves(town):
     await sleep(5)
     await update(ada, [new])
     await unlock(ada, secret)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     assert ("will not find them" in await note(ada), saved(new)) == (True, set())
     await update(ada, [new], [old])
     told = str(await ada.call("privacy.describe"))
     assert all(one in told for one in ids(old, new))
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     assert ("unlock it" in await note(ada), saved(new)) == (True, {topic})
     await ada.laptop.kill()
     second = await app(town, [new], [old])
@@ -222,12 +229,12 @@ async def test_after_an_update_the_secret_works_and_everything_moves(town):
     await update(ada, [new], [old])
     fresh = await create(ada)
     await ada.call("group.remove", topic_id=topic, endpoint_id=old.endpoint_id)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     assert await keepers_of(ada, fresh) == ids(new)
     await old.laptop.kill()
     await update(ada, [newest], [new])
     await unlock(ada, secret)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     assert (await note(ada), saved(newest)) == (None, saved(new))
 
 
@@ -237,18 +244,18 @@ async def test_one_copy_of_two_does_not_end_an_enrolment(town):
     near, away = await open_keeper(town), await open_keeper(town)
     ada = await app(town, [near, away], copies=2)
     topic = await create(ada)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     # A removed keeper returns only while the admin's wish is on record.
     await ada.call("group.remove", topic_id=topic, endpoint_id=away.endpoint_id)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     await away.laptop.quit()
     await ada.call("group.enrol", topic_id=topic)
-    await sleep(120)
+    await sleep(25)
     findings = (await ada.call("topic.diagnose", topic_id=topic))["findings"]
     assert (await keepers_of(ada, topic), saved(near)) == (ids(near), {topic})
     assert "keeper_unreachable" in [one["code"] for one in findings]
     away = await serve(away.laptop, enrol=True)
-    await sleep(300)
+    await sleep(60)
     assert (await keepers_of(ada, topic), saved(away)) == (ids(near, away), {topic})
 
 
@@ -259,17 +266,17 @@ async def test_admins_who_double_at_once_add_the_next_in_rank_until_one_is_remov
     await bring(ada, topic := await create(ada), ben)
     await ada.call("group.set_role", topic_id=topic, endpoint_id=ben.endpoint_id, role="admin")
     keepers.sort(key=lambda one: rank(bytes.fromhex(topic), bytes.fromhex(one.endpoint_id)))
-    await sleep(45)
+    await sleep(10)
     for host in (ada, ben):
         await update(host, keepers, keepers[:1], copies=2)  # A ticket in both lists is current.
-    await sleep(90)
+    await sleep(20)
     assert await keepers_of(ada, topic) == ids(*keepers[:2])
     await ada.call("group.remove", topic_id=topic, endpoint_id=keepers[0].endpoint_id)
-    await sleep(45)
+    await sleep(10)
     assert await keepers_of(ben, topic) == ids(keepers[1])
     await update(ada, keepers)
     await ada.call("group.enrol", topic_id=topic)  # Ada wants no second, but Ben does.
-    await sleep(45)
+    await sleep(10)
     assert await keepers_of(ben, topic) == ids(*keepers[1:3])
 
 
@@ -283,18 +290,18 @@ async def test_an_account_doubles_at_an_unlock_and_after_a_removal_only_with_a_l
         return len(account["keepers"]), bool(account["note"])
 
     await update(ada, keepers, copies=2)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     assert await state() == (1, True)
     await unlock(ada, secret)
     assert await state() == (2, False)
     await ada.call("account.unlock", recovery=secret)
     await ada.call("account.remove", endpoint_id=(await ada.call("account.get"))["keepers"][0])
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     await unlock(ada, secret)
     assert await state() == (1, False)
     await ada.call("account.unlock", recovery=secret)
     await ada.call("account.link", role="keeper")
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     assert await state() == (2, False)
 
 
@@ -319,13 +326,13 @@ async def test_removing_a_former_keeper_does_not_stop_the_next_move(town):
     await sleep(5)
     await update(ada, [second], [first])
     await ada.call("account.unlock", recovery=secret)
-    await sleep(25)
+    await sleep(2 * SETTLE_S)
     await ada.call("group.remove", topic_id=topic, endpoint_id=first.endpoint_id)
     await ada.call("account.remove", endpoint_id=first.endpoint_id)
     await ada.call("account.lock")
     await update(ada, [third], [first, second])
     await unlock(ada, secret)
-    await sleep(25)
+    await sleep(2 * SETTLE_S)
     account = await ada.call("account.get")
     assert await keepers_of(ada, topic) == ids(second, third)
     assert (sorted(account["keepers"]), account["note"]) == (sorted(ids(second, third)), None)
@@ -342,6 +349,8 @@ def calls(monkeypatch):
         changed(self, link)
 
     monkeypatch.setattr(Enrolled, "link_changed", note)
+    for name in ("IDLE_S", "LISTENER_IDLE_S"):  # A call shows only once the last connection has closed.
+        monkeypatch.setattr(leases, name, getattr(leases, name) / HASTE)
     return pairs
 
 
@@ -362,13 +371,13 @@ async def test_a_member_who_was_away_finds_the_group_at_its_new_keeper(town, old
     await update(ada, [new], [old])
     await ada.call("group.enrol", topic_id=topic)
     await say(ada, topic, b"moved")
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     lists = naming([new], [old] * (old_is == "former"))
     for one in (ada, old):
         await one.laptop.quit()
     ben.laptop.config = town.config(NO_SERVERS | lists)
     await ben.laptop.start()
-    await sleep(30)
+    await sleep(15)
     await reads(ben, topic, b"moved")
     assert new.endpoint_id in await keepers_of(ben, topic)
 
@@ -385,7 +394,7 @@ async def test_a_member_calls_ever_more_rarely_and_names_no_group(town, requests
     requests.clear()
     calls.clear()
     await ben.call("config.set", patch=lists)
-    await sleep(700)
+    await sleep(140)
     assert (requests, saved(new), ben.laptop.neighbors(topic)) == ([], set(), set())
     assert 3 <= len(calls) <= 6
 
@@ -401,7 +410,7 @@ async def test_a_group_without_a_keeper_causes_one_call_for_each_start_and_none_
     for _ in range(2):
         for host in (ada, ben, cem):
             await restart(host, [served])
-        await sleep(150)
+        await sleep(30)
     assert (requests, calls) == ([], [(served.endpoint_id, cem.endpoint_id)] * 2)
 
 
@@ -411,11 +420,11 @@ async def test_nobody_calls_a_keeper_for_a_group_that_has_removed_it(town, calls
     keepers = [await open_keeper(town) for _ in range(copies)]
     ada, ben = [await app(town, keepers, copies=copies) for _ in range(2)]
     await bring(ada, topic := await create(ada), ben)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     await ada.call("group.remove", topic_id=topic, endpoint_id=keepers[0].endpoint_id)
-    await sleep(30)
+    await sleep(2 * SETTLE_S)
     calls.clear()
     for host in (ada, ben):
         await restart(host, keepers, copies=copies)
-    await sleep(100)
+    await sleep(20)
     assert {keeper for keeper, _ in calls} == ids(*keepers[1:])

@@ -12,9 +12,11 @@ import pytest
 from e2e.groups import bring, create, invite, say
 from e2e.kept_files import PICTURE, absent, fetch, kept, naming, share, share_private
 from kits.calls import calls_of
+from kits.operator_kit import hurry
 from kukuri_sidecar.assembly.servers import kept_rooms
 from kukuri_sidecar.assembly.servers.status import Status
 from kukuri_sidecar.net.http_server import HttpRequest
+from kukuri_sidecar.proto.history.exchange import REFRESH_S
 from kukuri_sidecar.rooms.groups.warnings import KEEPERS_FILES
 from kukuri_sidecar.rooms.room_files import index
 from kukuri_sidecar.rooms.room_files.answers import Answers
@@ -30,6 +32,11 @@ from sim.town.town import in_town
 
 CONFIG = NO_SERVERS | {"net": {"bind_v4": "0.0.0.0:4433"}}
 PHOTO = PICTURE[:20_000]
+
+
+@pytest.fixture(autouse=True)
+def short_timers(monkeypatch):
+    hurry(monkeypatch)
 
 
 def ticket(laptop):
@@ -69,7 +76,7 @@ async def left_behind(town, old):
 
 async def move(ada, old, new):
     await ada.call("config.set", patch=lists([new], [old]))
-    await sleep(30)
+    await sleep(12)
 
 
 def wanted(laptop):
@@ -115,14 +122,14 @@ async def test_messages_move_only_with_the_next_updated_member(town):
     for laptop in (ada.laptop, new):
         await laptop.quit()
     await say(ben, topic, b"only at the old keeper")
-    await sleep(30)
+    await sleep(10)
     await ben.laptop.quit()
     await serve(new, enrol=True)
-    await sleep(600)
+    await sleep(REFRESH_S + 30)
     assert held(old, topic) - held(new, topic)
     ada.laptop.config |= lists([new], [old])
     await ada.laptop.start()
-    await sleep(120)
+    await sleep(40)
     assert held(old, topic) <= held(new, topic)
 
 
@@ -134,7 +141,7 @@ async def test_a_second_copy_gets_the_file_from_the_first(town):
         await serve(one, enrol=True)
     ada, topic, photo = await left_behind(town, first)
     await ada.call("config.set", patch=lists([first, second]) | {"keeper_copies": 2})
-    await sleep(30)
+    await sleep(12)
     await first.kill()
     assert await fetch(ada, topic, photo) == PHOTO
 
@@ -177,7 +184,7 @@ async def test_a_named_keeper_that_the_log_does_not_have_is_not_dialled(town, mo
     monkeypatch.setattr(new.router, "send", note)
     await ada.call("config.set", patch=lists([new], [old]))
     await ada.call("group.enrol", topic_id=topic)
-    await sleep(40)
+    await sleep(25)
     assert (wanted(new), ada.laptop.ip in sent_to, other.ip in sent_to) == (1, True, False)
 
 

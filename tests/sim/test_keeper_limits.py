@@ -9,9 +9,22 @@ import pytest
 from e2e.groups import create, invite, say, synced, texts
 from e2e.hosts import join
 from e2e.kept_files import fetch, kept, share
-from kits.operator_kit import app, copy_of, enrolled, lose_table, meets, open_keeper, rows, stored, unwritable
+from kits.operator_kit import (
+    MEASURE_S,
+    app,
+    copy_of,
+    enrolled,
+    hurry,
+    lose_table,
+    meets,
+    open_keeper,
+    rows,
+    stored,
+    unwritable,
+)
 from kits.sealing_kit import KEY
 from kukuri_sidecar.assembly.servers import expiry
+from kukuri_sidecar.assembly.servers.enrolled_table import FILES_PART
 from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.rooms.backup.writing import back_up
 from sim.town.host import machine, node
@@ -19,7 +32,7 @@ from sim.town.keeper import serve
 from sim.town.system import full_disk
 from sim.town.town import in_town
 
-FORMER, LOW, PHOTO_BYTES, DAY_S = 2_000_000, 200_000, 300_000, 60
+FORMER, LOW, PHOTO_BYTES, DAY_S = 2_000_000, 200_000, 210_000, 2 * MEASURE_S
 SIZES = pytest.mark.parametrize("option", ["quota", "files"])
 KEYWORDS = {"quota": "quota", "files": "files_bytes", "expire": "expire"}
 
@@ -41,7 +54,8 @@ class Operator:
         else:
             self.ada = await app(town, self.served)
             self.topic = await enrolled(self.ada, self.served)
-        self.photo = await share(self.ada, self.topic, bytes(PHOTO_BYTES))
+        size = PHOTO_BYTES if self.option == "files" else PHOTO_BYTES // FILES_PART  # just too much for LOW
+        self.photo = await share(self.ada, self.topic, bytes(size))
         assert await kept(self.ada, self.topic, self.photo) == "kept"
         await self.ada.laptop.quit()  # She would bring back what the keeper erases.
         return self
@@ -79,6 +93,7 @@ async def test_a_lower_size_is_held_back_however_small_the_step(town, option, si
 @pytest.mark.parametrize("days", [3, 11, 12])
 @in_town
 async def test_a_shorter_expiry_is_held_back_and_the_former_one_goes_on(town, monkeypatch, days):
+    hurry(monkeypatch)
     monkeypatch.setattr(expiry, "DAY_S", DAY_S)
     operator = await Operator("expire").begin(town, 12)
     await operator.restart(days)
@@ -116,6 +131,7 @@ async def test_a_start_without_the_option_keeps_the_former_value(town, option):
 
 @in_town
 async def test_a_start_without_expire_erases_nothing_and_a_confirmed_one_does(town, monkeypatch):
+    hurry(monkeypatch)
     monkeypatch.setattr(expiry, "DAY_S", DAY_S)
     operator, stranger = await Operator("expire").begin(town, 11), await app(town)
     for days, lower, stays in ((None, None, True), (1, None, True), (1, None, True), (1, 1, False)):
@@ -128,6 +144,7 @@ async def test_a_start_without_expire_erases_nothing_and_a_confirmed_one_does(to
 
 @in_town
 async def test_a_first_expiry_needs_confirmation_if_there_are_groups(town, monkeypatch):
+    hurry(monkeypatch)
     monkeypatch.setattr(expiry, "DAY_S", DAY_S)
     operator, stranger = await Operator("expire").begin(town, None), await app(town)
     for lower in (None, None, 1):

@@ -3,6 +3,7 @@
 import pytest
 from anyio import sleep
 
+from kits.operator_kit import hurry
 from kukuri_sidecar.rooms.account.account import Account
 from kukuri_sidecar.rooms.enrolment import choice
 from kukuri_sidecar.rooms.enrolment.roll import Roll
@@ -20,8 +21,9 @@ LIVES = [
 ]
 
 
-def test_a_short_life_keeps_its_promises():
+def test_a_short_life_keeps_its_promises(monkeypatch):
     """It has no full or dead keeper, as their retries take long."""
+    hurry(monkeypatch)
     seen = tell(0, script=lambda life: life.live(0, MISHAPS[:3]))
     assert (IN_EVERY_LIFE | {"removes", "recovers"}) - seen.keys() == {"full", "dead"}
 

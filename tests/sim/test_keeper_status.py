@@ -9,6 +9,7 @@ import pytest
 from e2e.groups import create, say
 from e2e.hosts import until
 from install.guides import blocks
+from kits.operator_kit import MEASURE_S, hurry
 from kukuri_sidecar.assembly.insight.survey import Survey
 from kukuri_sidecar.assembly.servers import allowances
 from kukuri_sidecar.assembly.servers.enrolled import Enrolled
@@ -196,6 +197,7 @@ def start_slowly(monkeypatch):
 
 @in_town
 async def test_members_offer_nothing_to_a_keeper_that_is_slow_to_start(town, monkeypatch):
+    hurry(monkeypatch)
     served = await serve(box := town.laptop(CONFIG, router="none"), enrol=True)
     topic = await enrolled(ada := await app(town, served), served)
     await box.quit()
@@ -207,9 +209,9 @@ async def test_members_offer_nothing_to_a_keeper_that_is_slow_to_start(town, mon
 
     monkeypatch.setattr(Enrolled, "answer", noting)
     await serve(box, enrol=True)
-    await sleep(120)
+    await sleep(30)
     may_resume.set()
-    await sleep(120)
+    await sleep(30)
     assert steps == {Step.CHECK}
     assert not (await ada.call("topic.diagnose", topic_id=topic))["findings"]
 
@@ -227,13 +229,14 @@ async def test_an_offer_before_the_saved_groups_are_open_is_refused(town, monkey
 
 
 @in_town
-async def test_a_full_group_is_counted_and_named_once(town, told):
-    served = await serve(town.laptop(CONFIG, router="none"), enrol=True, quota=1 << 20)
+async def test_a_full_group_is_counted_and_named_once(town, monkeypatch, told):
+    hurry(monkeypatch)
+    served = await serve(town.laptop(CONFIG, router="none"), enrol=True, quota=1 << 18)
     topic = await enrolled(ada := await app(town, served), served)
-    for _ in range(100):
+    for _ in range(25):
         await say(ada, topic, town.rng.randbytes(3000))
         await sleep(0.2)
-    await sleep(61)
+    await sleep(2 * MEASURE_S + 2)
     problems, figures = await look(served, topic)
     assert (problems, figures["groups_full"]) == ([], 1)
     assert figures["quota"] >= 2

@@ -5,9 +5,11 @@ from asyncio import sleep
 from contextlib import ExitStack
 from unittest.mock import patch
 
+import pytest
+
 from e2e.groups import invite, say, texts
 from e2e.kept_files import fetch, kept, share
-from kits.operator_kit import copy_of, lose_table, unwritable
+from kits.operator_kit import MEASURE_S, copy_of, hurry, lose_table, unwritable
 from kukuri_sidecar.assembly.servers import enrolled, expiry
 from kukuri_sidecar.rooms.groups.warnings import KEEPERS_FILES
 from peers.sidecar import RpcError
@@ -27,7 +29,7 @@ BAD_DAYS = (
     "visited",
     "typos",
 )
-DAY_S, EXPIRE_DAYS = 60, 2
+DAY_S, EXPIRE_DAYS = 2 * MEASURE_S, 2
 # Each typo has the wrong unit or lacks digits, and would erase a file of ``PHOTO_BYTES``.
 MEANT = {"quota": 256 << 20, "files_bytes": 100 << 20, "expire": 365}
 TYPOS = {"quota": 256 << 10, "files_bytes": 100 << 10, "expire": 3}
@@ -70,7 +72,7 @@ class OperatorLife(Life):
                 patch("shutil.disk_usage", lambda path: (1, 1, 0) if is_its_turn() else usage(path))
             )
             await self._write(is_sure=False)
-            await sleep(enrolled.MEASURE_S)
+            await sleep(MEASURE_S)
             await keeper.laptop.kill()
             await keeper.start()
             await self._write(is_sure=False)
@@ -157,7 +159,7 @@ class OperatorLife(Life):
             return await serve(keeper.laptop, line, enrol=True, **options)
 
         await restart(**MEANT, lower={"expire": MEANT["expire"]})
-        await sleep(60)
+        await sleep(15)
         await self._write(is_sure=False, size_bytes=PHOTO_BYTES)
         assert len(self.files) == len(self.texts) == len(self.groups), self.told
         stranger = await self._new_computer()
@@ -242,7 +244,9 @@ def tell(seed, days=None):
 
     async def story(town):
         life = OperatorLife(town, copies=1 + seed % 2)
-        with patch.object(expiry, "DAY_S", DAY_S):
+        with pytest.MonkeyPatch.context() as timers:
+            hurry(timers)
+            timers.setattr(expiry, "DAY_S", DAY_S)
             await life.begin()
             await life.live(days or town.rng.sample(BAD_DAYS, len(BAD_DAYS)))
         return +life.seen
