@@ -20,6 +20,7 @@ from kits.operator_kit import (
 from kukuri_sidecar.assembly.servers.enrolled import Enrolled
 from kukuri_sidecar.assembly.servers.status import Status
 from kukuri_sidecar.net.http_server import HttpRequest
+from kukuri_sidecar.rooms.account import claiming
 from kukuri_sidecar.wire.enrolment import Request, Step, decode_request, hash_key, make_claim
 from sim.town.keeper import serve
 from sim.town.town import in_town
@@ -88,6 +89,8 @@ async def test_a_keeper_that_is_away_at_first_is_asked_again_also_after_a_restar
 
 @in_town
 async def test_a_keeper_that_never_had_the_account_learns_no_key_and_stores_nothing(town, monkeypatch):
+    for name in ("LAST_UNLOCKED_S", "LAST_LOCKED_S"):
+        monkeypatch.setattr(claiming, name, 10)
     served, account = await lost(town)
     stranger, payloads, answer = await open_keeper(town), [], Enrolled.answer
 
@@ -99,7 +102,7 @@ async def test_a_keeper_that_never_had_the_account_learns_no_key_and_stores_noth
     monkeypatch.setattr(Enrolled, "answer", record)
     new = await app(town, stranger)
     await new.call("account.join", secret=account.secret)
-    await sleep(60)
+    await sleep(30)
     assert {decode_request(one).step for one in payloads} == {Step.CLAIM}
     key_hash = bytes.fromhex(hash_key(bytes.fromhex(account.home), account.access_key))
     assert not [one for one in payloads if account.access_key in one or key_hash in one]
@@ -109,7 +112,7 @@ async def test_a_keeper_that_never_had_the_account_learns_no_key_and_stores_noth
     await recovers(new, account, 60)
     await sleep(10)
     payloads.clear()
-    await sleep(400)
+    await sleep(30)
     assert Step.CLAIM not in {decode_request(one).step for one in payloads}
 
 

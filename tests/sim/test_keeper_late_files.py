@@ -51,6 +51,17 @@ def starts(monkeypatch, laptop):
     return names
 
 
+async def doze(seconds, *laptops):
+    """Let the timers of so many seconds come due at once, which is cheaper than idling."""
+    await sleep(10)
+    for laptop in laptops:
+        laptop.sleep()
+    await sleep(seconds)
+    for laptop in laptops:
+        laptop.wake(has_clock_stopped=False)
+    await sleep(65)
+
+
 def stored(laptop):
     return [one for one in (laptop._profile / SEALED_FOLDER).rglob("*") if one.is_file()]
 
@@ -62,10 +73,10 @@ async def test_a_first_file_long_after_the_start_is_fetched_kept_and_freed(town,
         await laptop.quit()
     started = starts(monkeypatch, box)
     await serve(box, enrol=True)
-    await sleep(4_000)
+    await doze(4_000, box)
     assert started == []
     await ben.laptop.start()
-    await sleep(600)
+    await doze(600, box, ben.laptop)
     assert started == ["Room"]
     photo = await share(ben, topic, PHOTO)
     assert await kept(ben, topic, photo) == "kept"

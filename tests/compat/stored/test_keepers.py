@@ -30,7 +30,7 @@ async def assert_serves(town, folder, served, expected):
         for topic in sorted({one["params"]["topic_id"] for one in expected["answers"]}):
             await ben.join(topic, served.address)
             await meets(ben, topic, served)
-        await sleep(30)
+        await sleep(10)
         for one in expected["answers"]:
             for message in one["result"].get("messages", ()):
                 message.pop("delivery", None)  # Only the author has that.
