@@ -13,12 +13,11 @@ from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import LAST_MS
 from kukuri_sidecar.wire.hashes import content_hash
 from sim.account_devices import Device, meet
-from sim.accounts import Life, share_results
+from sim.accounts import Life
 
 
 @pytest.fixture
-def life(monkeypatch):
-    share_results(monkeypatch.setattr)
+def life():
     life = Life(0)
     life.settle()
     return life
