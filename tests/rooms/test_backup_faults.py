@@ -82,7 +82,8 @@ def lived(tmp_path_factory):
 
 
 @pytest.fixture
-def old(lived, tmp_path, cheap_keys):
+def old(lived, tmp_path, cheap_keys, monkeypatch):
+    monkeypatch.setattr(os, "fsync", lambda fd: None)  # No test here cuts the power.
     return shutil.copytree(lived, tmp_path / "old")
 
 

@@ -76,7 +76,8 @@ def lived(tmp_path_factory):
 
 
 @pytest.fixture
-def ada(lived, tmp_path):
+def ada(lived, tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "fsync", lambda fd: None)  # No test here cuts the power.
     return shutil.copytree(lived, tmp_path / "ada")
 
 
