@@ -141,7 +141,7 @@ async def test_forged_nudges_cause_few_dials(world, over):
 
 @pytest.mark.rest
 async def test_a_peer_that_answers_but_is_too_busy_for_a_handshake_is_dialled_with_growing_pauses(world):
-    a, b = await parted(world)
+    a, b = await world.node(), await world.node()
     heard = []
     nudges = Nudges(a.context, lambda _: None, lambda *_: heard.append(anyio.current_time()))
     nudges.start(b.endpoint.address, b.id, NUDGE_FOR_S)

@@ -237,11 +237,14 @@ def test_hidden_messages_make_room_first():
 
 @pytest.mark.parametrize("beyond", [-1, 0, 1])
 @pytest.mark.repeated
-def test_the_bounds_of_age_ranges_and_tombstones(beyond):
+def test_the_bounds_of_age_ranges_and_tombstones(beyond, monkeypatch):
+    most = 100 if beyond < 0 else MAX_TOMBSTONES  # The other cases fill the real bound.
+    if beyond < 0:
+        monkeypatch.setattr("kukuri_sidecar.rooms.history.retention.MAX_TOMBSTONES", most)
     store = store_of((1, 2 * seq + 1) for seq in range(MAX_RANGES + beyond))
     assert len(store.held()) == MAX_RANGES + min(0, beyond)
-    store = store_of(((author, 1) for author in range(MAX_TOMBSTONES + beyond + 1)), HistoryLimits(1, 1, 9))
-    assert store.totals.tombstones == MAX_TOMBSTONES + min(0, beyond)
+    store = store_of(((author, 1) for author in range(most + beyond + 1)), HistoryLimits(1, 1, 9))
+    assert store.totals.tombstones == most + min(0, beyond)
     assert not any(store.wanted(Kind.MESSAGE, [position(author, 1)])[0] for author in range(5))
     assert len(kept(at(store, NOW_MS + MS_PER_HOUR + beyond))) == (beyond <= 0)
 

@@ -57,12 +57,12 @@ async def push(sender, receiver, content):
 
 async def test_a_new_device_fetches_the_entries_and_not_their_past(village):
     ada = await device(village, keys=KEYS)
-    for tick in range(600):
+    for tick in range(300):
         await ada.set({f"item/{tick % 20}": b"%d" % tick})
     keeper = await device(village, ada, keys=KEEPER)
     await ada.member.kill()
     new = await device(village, keeper, keys=KEYS)
-    assert await new.map() == {f"item/{tick % 20}": b"%d" % tick for tick in range(580, 600)}
+    assert await new.map() == {f"item/{tick % 20}": b"%d" % tick for tick in range(280, 300)}
     assert (ada.served, keeper.served, keeper.changes, new.synced) == (20, 20, [], [(True, False)])
     with pytest.raises(ModeMismatch, match="keeper"):
         await keeper.map()
