@@ -82,8 +82,7 @@ def lived(tmp_path_factory):
 
 
 @pytest.fixture
-def old(lived, tmp_path, cheap_keys, monkeypatch):
-    monkeypatch.setattr(os, "fsync", lambda fd: None)  # No test here cuts the power.
+def old(lived, tmp_path, cheap_keys):
     return shutil.copytree(lived, tmp_path / "old")
 
 

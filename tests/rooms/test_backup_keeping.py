@@ -76,8 +76,7 @@ def lived(tmp_path_factory):
 
 
 @pytest.fixture
-def ada(lived, tmp_path, monkeypatch):
-    monkeypatch.setattr(os, "fsync", lambda fd: None)  # No test here cuts the power.
+def ada(lived, tmp_path):
     return shutil.copytree(lived, tmp_path / "ada")
 
 

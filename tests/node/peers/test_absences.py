@@ -139,7 +139,6 @@ async def test_forged_nudges_cause_few_dials(world, over):
     assert len(a.endpoint.dials) == NEWS_BURST + min(over, 0)
 
 
-@pytest.mark.rest
 async def test_a_peer_that_answers_but_is_too_busy_for_a_handshake_is_dialled_with_growing_pauses(world):
     a, b = await world.node(), await world.node()
     heard = []

@@ -1,4 +1,4 @@
-"""The reasons for which a leave is refused (docs/reference/topics.md#leaving and groups.md#leaving)."""
+"""Why a leave is refused (docs/reference/topics.md#leaving and docs/reference/groups.md#leaving)."""
 
 import pytest
 
