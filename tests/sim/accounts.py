@@ -6,17 +6,16 @@ import time
 import traceback
 from collections import Counter
 from copy import deepcopy
-from functools import lru_cache
 from itertools import combinations
 from random import Random
 
+from kits.shared_crypto import share_results
 from kukuri_sidecar.errors import NotAdmitted, UnknownMember, UnknownTopic
 from kukuri_sidecar.proto.group.account import status
 from kukuri_sidecar.proto.group.account.core import first_ledger
 from kukuri_sidecar.proto.group.account.entering import TURN_MS
 from kukuri_sidecar.proto.group.account.home import derive_home
 from kukuri_sidecar.proto.group.group import Group
-from kukuri_sidecar.wire import keys as crypto
 from kukuri_sidecar.wire.account_secret import derive, encode_secret
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import LAST_MS
@@ -305,12 +304,6 @@ class Life:
         self.settle()
         self.check_without_help()  # In a pending group, it may have shown an admission that only it had.
         self.done.update({"rooms shut": len(safe), "rooms exposed": len(result.exposed)})
-
-
-def share_results(patch):
-    """Save time, as all devices check the same signatures and convert the same keys."""
-    for name in ("sign_open", "sign_seed_keypair", "sign_ed25519_pk_to_curve25519", "box_beforenm"):
-        patch(crypto, f"crypto_{name}", lru_cache(1024)(getattr(crypto, f"crypto_{name}")))
 
 
 def main():

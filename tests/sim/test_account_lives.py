@@ -2,7 +2,8 @@
 
 import pytest
 
-from sim.accounts import Life, share_results
+from kits.shared_crypto import share_results
+from sim.accounts import Life
 
 
 @pytest.mark.parametrize("seed", [0, 1, 11, 143, 811])
