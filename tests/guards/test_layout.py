@@ -31,7 +31,9 @@ def test_every_test_file_is_collected_by_some_command(pytestconfig):
 
 
 def test_only_the_launcher_spells_the_command_of_a_sidecar():
-    assert files_with(r'"-m", "kukuri_sidecar["]|wrong_clock[.]py"') == {"peers/launcher.py"}
+    """The fork server only recognises the command by which the program starts itself."""
+    spelling = files_with(r'"-m", "kukuri_sidecar["]|wrong_clock[.]py"')
+    assert spelling == {"peers/launcher.py", "peers/fork_server.py"}
 
 
 def test_no_further_file_takes_its_helpers_from_a_test_file():
