@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from kits import tiers
 from peers import forking, stand_ins
 from peers.launcher import ROOT
 
@@ -91,6 +92,7 @@ class NodeFile(pytest.File):
             item.add_marker("long")
         if is_slow:
             item.add_marker("slow")
+        tiers.mark([item])  # A run of this file alone has no conftest.py to do it.
         return item
 
 

@@ -5,6 +5,7 @@ from asyncio import sleep
 from contextlib import closing
 
 import pytest
+from msgspec.structs import replace
 
 from kits.account_kit import group
 from kits.leave_kit import crowd_out, laptops, post, reasons
@@ -56,6 +57,17 @@ async def test_what_cannot_be_read_counts_as_unsent_content(town, file_of, harm,
     await crowd_out(ada, topic)
     harm(file_of(ada, topic))
     assert await reasons(ada, topic) == lost
+
+
+@in_town
+async def test_a_history_is_read_although_its_limits_are_not_known(town):
+    (ada,) = await laptops(town, 1)
+    topic = await group(ada, "diary")
+    await post(ada, topic)
+    await crowd_out(ada, topic)
+    traces = ada.sidecar.node.topics.traces._traces
+    traces[topic] = replace(traces[topic], history=None)
+    assert "last_reader" in await reasons(ada, topic)
 
 
 @in_town

@@ -164,6 +164,20 @@ async def test_a_running_download_is_not_repeated_and_counts_towards_each_bound(
     assert (begun, await hold(ben, ada, first)) == ([first["hash"]], "held")
 
 
+@in_town
+async def test_an_interrupted_download_keeps_its_place_among_the_copies(town, monkeypatch):
+    ada, ben = await pair(town)
+    await ada.laptop.call("config.set", patch={"bandwidth": {"up_bytes_per_s": 50_000}})
+    large, (small,) = await share(ada, 600_000), await shared(ada, 1)
+    assert await hold(ben, ada, large, fetch=True) == "wanted"
+    await sleep(3)
+    await ben.laptop.kill()
+    await ben.laptop.start()
+    await sleep(5)
+    monkeypatch.setattr(spares, "MAX_SPARES", 1)
+    assert [await hold(ben, ada, one, fetch=True) for one in (small, large)] == ["dropped", "wanted"]
+
+
 @table(
     "error, answer, later",
     {
