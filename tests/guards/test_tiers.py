@@ -53,11 +53,11 @@ def test_the_rule(monkeypatch, nodeid, is_marked_rest, is_first):
     assert tiers.is_first(nodeid, is_marked_rest=is_marked_rest) == is_first
 
 
-def test_each_part_of_the_whole_program_has_a_test_in_the_first_tier(pytestconfig):
+def test_each_listed_path_has_a_test_in_the_first_tier(pytestconfig):
     if pytestconfig.option.file_or_dir or pytestconfig.option.ignore or pytestconfig.getoption("lf", False):
         pytest.skip("only a run of the whole suite can tell")
     first = [one for one, marks in MARKS.items() if "first" in marks]
-    assert [path for path in tiers.WHOLE_PROGRAM if not any(one.startswith(path) for one in first)] == []
+    assert [path for path in tiers.LISTED if not any(one.startswith(path) for one in first)] == []
 
 
 def test_a_run_names_a_test_that_has_outgrown_the_first_tier_and_passes(tmp_path):

@@ -14,11 +14,11 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 LIMIT_S = 2.0
-LAYERS = tuple(f"tests/{one}/" for one in ("wire", "proto", "net", "node", "rooms", "rpc"))
+LOW_LAYERS = ("tests/wire/", "tests/proto/", "tests/net/")
 ARCHIVES = (one.name.removesuffix(".tar.xz") for one in ROOT.glob("tests/compat/stored/*.0.tar.xz"))
 LAST_RELEASE = max(ARCHIVES, key=lambda version: [*map(int, version.split("."))])
 # Patterns of tests by their file or folder.
-WHOLE_PROGRAM = {
+LISTED = {
     # The main job, through the frozen program and each client.
     "tests/e2e/test_frozen.py": "*",
     "tests/install/test_list_templates.py": "*",
@@ -29,6 +29,10 @@ WHOLE_PROGRAM = {
     "tests/interop/": "*",
     # Stored data.
     "tests/compat/stored/": f"*[[]{LAST_RELEASE}*",
+    # The decisions that can lose or reveal data.
+    "tests/rooms/leaving/": "*",
+    "tests/rooms/room_files/": "*",
+    "tests/node/peers/test_exposure_rules.py": "*",
     # That the listed faults still fit.
     "tests/mutants/test_faults.py": "*",
 }
@@ -54,17 +58,17 @@ def names_of(nodeid: str) -> set[str]:
 
 def is_needed(nodeid: str) -> bool:
     """Return whether a test is in the first tier however long it takes."""
-    patterns = (pattern for path, pattern in WHOLE_PROGRAM.items() if nodeid.startswith(path))
+    patterns = (pattern for path, pattern in LISTED.items() if nodeid.startswith(path))
     return bool(names_of(nodeid) & named()) or any(fnmatchcase(nodeid, one) for one in patterns)
 
 
 def is_first(nodeid: str, *, is_marked_rest: bool) -> bool:
-    return is_needed(nodeid) or (nodeid.startswith(LAYERS) and not is_marked_rest)
+    return is_needed(nodeid) or (nodeid.startswith(LOW_LAYERS) and not is_marked_rest)
 
 
 def paths() -> list[str]:
-    folders = (*LAYERS, *(one for one in WHOLE_PROGRAM if one.endswith("/")))
-    files = {one.partition("::")[0] for one in (*WHOLE_PROGRAM, *named())}
+    folders = (*LOW_LAYERS, *(one for one in LISTED if one.endswith("/")))
+    files = {one.partition("::")[0] for one in (*LISTED, *named())}
     return sorted([*folders, *(one for one in files if not one.startswith(folders))])
 
 

@@ -230,12 +230,10 @@ def test_the_scenario_knows_every_method() -> None:
     assert {method for method, _ in SCENARIO} | OWN_LIFE == set(METHODS)
 
 
-@pytest.mark.rest
 def test_every_method_at_every_edge(host: Host) -> None:
     play_scenario(host)
 
 
-@pytest.mark.rest
 def test_the_frozen_program_runs_every_method() -> None:
     """Methods import much on first use, so a module that the freezer has missed shows only in a call."""
     with Host(*command(frozen=True)) as host:

@@ -101,7 +101,6 @@ def seconds_to_end(hosts: dict[str, Host], pulled: dict[str, float]) -> dict[str
     return out
 
 
-@pytest.mark.rest
 @pytest.mark.parametrize(
     "state", [pytest.param(one, marks=[] if one in SHORT_STATES else [pytest.mark.long]) for one in STATES]
 )

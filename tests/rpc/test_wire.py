@@ -257,7 +257,6 @@ def test_more_requests_in_one_chunk_than_may_be_in_flight(env: dict[str, str]) -
         assert {kind(answer) for answer in answers} == {"ok", "limit_reached"}
 
 
-@pytest.mark.rest
 @each_variant
 @pytest.mark.repeated
 @pytest.mark.needs("proc")

@@ -137,7 +137,6 @@ def test_these_are_all_files_and_each_has_a_version(folder: Path) -> None:
     assert all(path.stat().st_mode & 0o777 == 0o600 for path in folder.iterdir())
 
 
-@pytest.mark.rest
 def test_a_kill_at_any_step_leaves_every_file_old_or_new(tmp_path: Path, folder: Path) -> None:
     # Only a process without threads can fork safely, and pytest has some.
     environment = os.environ | {"PYTHONPATH": f"{ROOT / 'sidecar'}:{ROOT / 'tests'}"}

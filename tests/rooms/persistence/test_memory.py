@@ -166,7 +166,6 @@ peers_ = st.builds(
 )
 
 
-@pytest.mark.rest
 # Each example calls fsync.
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow], max_examples=30)
 @given(

@@ -158,7 +158,6 @@ class Life:
         return note
 
 
-@pytest.mark.rest
 @pytest.mark.anyio
 @pytest.mark.repeated
 @pytest.mark.parametrize("number", range(6))
@@ -179,7 +178,6 @@ async def test_a_remembered_count_equals_a_fresh_one(village, tmp_path, rng, alw
     assert life.seen["void"] > 20
 
 
-@pytest.mark.rest
 @in_town
 async def test_it_does_under_marks_of_another_device_and_private_messages(town, always):
     ada = await founder(town)
