@@ -3,6 +3,6 @@
 import pytest
 
 
-def rows(columns, table):
-    """Run a test for each row of ``table``, whose keys become the ids."""
-    return pytest.mark.parametrize(columns, table.values(), ids=table)
+def table(columns, rows):
+    """Run a test for each row of a dict, whose key becomes the test's id."""
+    return pytest.mark.parametrize(columns, rows.values(), ids=rows)

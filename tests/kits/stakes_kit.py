@@ -1,7 +1,5 @@
 """Plain inputs for the decisions about a room's files, and tables of named rows."""
 
-import pytest
-
 from kukuri_sidecar.rooms.blobs.records import Held
 from kukuri_sidecar.rooms.room_files.mentions import Named
 from kukuri_sidecar.rooms.room_files.receipts import Receipt
@@ -16,11 +14,6 @@ ADDED = {"topics": (ROOM,), "added_in": (ROOM,)}
 FETCHED = {"topics": (ROOM,)}
 SPARE = {"spare_in": (ROOM,)}
 PUBLIC = {"topics": ("",), "added_in": ("",), "audiences": ("public",)}
-
-
-def table(names, rows):
-    """Run a test for each row of a dict, whose key becomes the test's id."""
-    return pytest.mark.parametrize(names, rows.values(), ids=rows)
 
 
 class Roster(TopicAccess):

@@ -4,7 +4,7 @@ from math import inf
 
 import pytest
 
-from kits.stakes_kit import table
+from kits.named_rows import table
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.file_handover import (
     FIRST_PAUSE_S,

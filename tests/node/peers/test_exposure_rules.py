@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from kits.named_rows import rows
+from kits.named_rows import table
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.exposure import FAREWELL_S, GUEST_S, MAX_GUESTS, Exposure
@@ -66,7 +66,7 @@ def clock(monkeypatch):
     monkeypatch.setattr("anyio.current_time", lambda: Node.now)
 
 
-@rows(
+@table(
     "facts, may_see",
     {
         "a stranger": ({}, False),
@@ -87,7 +87,7 @@ def test_who_may_see_our_address(facts, may_see):
     assert Node(**facts).exposure.may_see(PEER) == may_see
 
 
-@rows(
+@table(
     "place, is_for_strangers",
     {
         "a public address": (PUBLIC, False),
@@ -101,7 +101,7 @@ def test_where_a_packet_may_go(place, is_for_strangers):
     assert Node(is_fellow=True).exposure.may_send(PEER, place)
 
 
-@rows(
+@table(
     "url, is_fellow, may_call",
     {
         "a stranger at our relay": (OUR_RELAY, False, True),
@@ -113,7 +113,7 @@ def test_which_relay_may_be_called(url, is_fellow, may_call):
     assert Node(is_fellow=is_fellow).exposure.may_call(PEER, url) == may_call
 
 
-@rows(
+@table(
     "connects_after_s, is_closed, asked_after_s, may_see",
     {
         "it has yet to connect": (None, False, GUEST_S - 1, True),
@@ -149,7 +149,7 @@ def test_the_oldest_guest_gives_way_at_the_bound(over):
     assert exposure.may_see(PEER) == (not over)
 
 
-PATHS = rows(
+PATHS = table(
     "address, is_fellow, is_ended",
     {
         "a direct path": (PUBLIC, False, True),

@@ -3,7 +3,7 @@
 import pytest
 
 from kits.group_kit import admitted, founded, invited, level
-from kits.named_rows import rows
+from kits.named_rows import table
 from kukuri_sidecar.errors import LastCopy
 from kukuri_sidecar.rooms.leaving import losses
 from kukuri_sidecar.rooms.leaving.losses import LAST_ADMIN, LAST_READER, OWNERS_KEY, Reader
@@ -17,7 +17,7 @@ GUEST = MEMBER._replace(key=b"dan's", person=b"dan")
 EXPORTED = {"is_key_elsewhere": True}
 
 
-@rows(
+@table(
     "own, others, facts, lost",
     {
         "a member among members": (MEMBER, [GUEST], {}, []),
@@ -53,7 +53,7 @@ def test_what_a_group_loses(own, others, facts, lost):
     assert losses.of_group(own, others, **usual | facts) == lost
 
 
-@rows(
+@table(
     "has_unsent, has_files, is_out, lost",
     {
         "all is sent": (False, False, False, []),
@@ -68,7 +68,7 @@ def test_what_only_this_device_holds(has_unsent, has_files, is_out, lost):
     assert losses.of_writes(has_unsent=has_unsent, has_files=has_files, is_out=is_out) == lost
 
 
-@rows(
+@table(
     "is_private, remove_blobs, is_at_stake",
     {
         "a public topic's are still served": (False, False, False),
@@ -80,7 +80,7 @@ def test_whose_files_are_at_stake(is_private, remove_blobs, is_at_stake):
     assert losses.risks_files(is_private=is_private, remove_blobs=remove_blobs) == is_at_stake
 
 
-@rows(
+@table(
     "has_settings, is_sent, has_last_key, reasons",
     {
         "an empty account": (False, False, False, []),

@@ -4,14 +4,14 @@ import pytest
 
 from kits.account_kit import get, group, link, shows
 from kits.leave_kit import joined, laptops, post
-from kits.named_rows import rows
+from kits.named_rows import table
 from kukuri_sidecar.errors import MoveIncomplete
 from kukuri_sidecar.rooms.account.account import Account
 from kukuri_sidecar.rooms.leaving import moving
 from sim.town.town import in_town
 
 
-@rows(
+@table(
     "is_busy, is_split, is_shared, code",
     {
         "a room that does not follow the account": (False, False, False, "move_unshared"),
@@ -24,7 +24,7 @@ def test_why_a_room_stays(is_busy, is_split, is_shared, code):
     assert moving.why_it_stays(is_busy=is_busy, is_split=is_split, is_shared=is_shared).code == code
 
 
-@rows(
+@table(
     "about, is_kept",
     {
         "no room": (None, True),
@@ -49,7 +49,7 @@ async def fetched_diary(town):
     return old, new, topic
 
 
-@rows(
+@table(
     "confirmed, unchanged_at, code",
     {
         "it rests at the last try": (99, moving.ROUNDS, None),

@@ -7,7 +7,7 @@ import pytest
 from kits.account_kit import get, group, link, shows
 from kits.leave_kit import crowd_out, joined, laptops, post, reasons
 from kits.move_kit import add
-from kits.named_rows import rows
+from kits.named_rows import table
 from kukuri_sidecar.errors import LastCopy, NotPermitted, Removed, UnknownTopic
 from sim.town.internet import Line
 from sim.town.town import in_town
@@ -22,7 +22,7 @@ def cursors(laptop, topic):
     return [one.name for one in followed.cursors.values()] if followed else []
 
 
-@rows(
+@table(
     "names, params, state, staying",
     {
         "the only window leaves": (["a/1"], {"cursor_prefix": "a/"}, "left", []),
@@ -104,7 +104,7 @@ async def test_the_files_of_a_public_topic_count_only_if_they_are_removed(town):
     assert len((await ada.call("blob.list"))["blobs"]) == 1
 
 
-@rows(
+@table(
     "method, size_bytes, is_warned",
     {
         "a dry run waits for a small file": ("topic.leave", 5_000, False),

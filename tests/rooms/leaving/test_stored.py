@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from kits.account_kit import group
 from kits.leave_kit import crowd_out, laptops, post, reasons
 from kits.move_kit import add, b64
-from kits.named_rows import rows
+from kits.named_rows import table
 from kukuri_sidecar.node.storage.names import DAMAGED_SUFFIX
 from kukuri_sidecar.rooms.history.files import file_name as history_name
 from kukuri_sidecar.rooms.history.files import old_name
@@ -31,7 +31,7 @@ async def put(laptop, topic, text="value"):
     await laptop.call("state.set", topic_id=topic, key=laptop.id, value_b64=b64(text.encode()))
 
 
-@rows(
+@table(
     "file_of, harm, lost",
     {
         "nothing is stored": (history_of, lambda _: None, []),

@@ -6,7 +6,7 @@ from base64 import b64encode
 import pytest
 
 from kits.handover_kit import Questions, hold, node_of, pair, room_of_two, topic_of
-from kits.stakes_kit import table
+from kits.named_rows import table
 from kukuri_sidecar.errors import BlobCorrupt, DiskFull, TransferStalled
 from kukuri_sidecar.rooms.room_files import spares
 from kukuri_sidecar.rooms.room_files.freeing import Freeing

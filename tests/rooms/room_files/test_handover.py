@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from kits.handover_kit import Questions, handover_of, hold, inside, node_of, pair, room_of_two, topic_of
-from kits.stakes_kit import table
+from kits.named_rows import table
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.rooms.room_files import handover, holders
 from kukuri_sidecar.rooms.room_files.freeing import Freeing

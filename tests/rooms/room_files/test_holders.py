@@ -1,6 +1,7 @@
 """Which peers are asked to hold a room's files, and when a leave waits for one."""
 
-from kits.stakes_kit import LAPTOP, table
+from kits.named_rows import table
+from kits.stakes_kit import LAPTOP
 from kukuri_sidecar.node.topics.leaving import CONNECT_S
 from kukuri_sidecar.rooms.room_files.handover import expects_neighbor
 from kukuri_sidecar.rooms.room_files.holders import Peer, holders_among

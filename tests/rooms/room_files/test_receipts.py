@@ -2,7 +2,8 @@
 
 import pytest
 
-from kits.stakes_kit import FILE, KEEPER, LAPTOP, PHONE, table
+from kits.named_rows import table
+from kits.stakes_kit import FILE, KEEPER, LAPTOP, PHONE
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.proto.file_handover import Change
 from kukuri_sidecar.rooms.room_files.index import Index

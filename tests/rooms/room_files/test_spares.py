@@ -1,6 +1,7 @@
 """When a member takes a spare copy, and which copies give way to it."""
 
-from kits.stakes_kit import LAPTOP, OTHER_ROOM, PHONE, ROOM, SPARE, held, table
+from kits.named_rows import table
+from kits.stakes_kit import LAPTOP, OTHER_ROOM, PHONE, ROOM, SPARE, held
 from kukuri_sidecar.rooms.room_files.spares import (
     DAY_S,
     MAX_JOBS,

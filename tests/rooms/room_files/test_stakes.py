@@ -3,6 +3,7 @@
 import pytest
 
 from kits.group_kit import admitted, founded, level
+from kits.named_rows import table
 from kits.stakes_kit import (
     ADA,
     ADDED,
@@ -24,7 +25,6 @@ from kits.stakes_kit import (
     held,
     named,
     receipt,
-    table,
 )
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.rooms.room_files import stakes
