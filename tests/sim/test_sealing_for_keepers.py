@@ -1,16 +1,21 @@
 """A group's secret changes while a member seals a file for a keeper."""
 
-from asyncio import sleep
+from asyncio import get_running_loop, sleep
+from contextlib import nullcontext
+
+import pytest
 
 from e2e.groups import bring, create
 from e2e.kept_files import PICTURE, fetch, kept, share
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.rooms.groups.log_saver import LogSaver
+from kukuri_sidecar.rooms.room_files.answers import PATIENCE_S
 from kukuri_sidecar.rooms.room_files.constants import SEALED_FOLDER
 from kukuri_sidecar.wire.group_log import Epoch
 from kukuri_sidecar.wire.room_files import SEALED_PIECE_BYTES
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
+from sim.town.system import full_disk
 from sim.town.town import in_town
 
 SLOW = {"bandwidth": {"up_bytes_per_s": 20_000}}
@@ -67,6 +72,28 @@ async def test_no_piece_leaves_under_a_secret_that_a_kill_would_lose(town, monke
     await ada.laptop.kill()
     await ada.laptop.start()
     await sleep(20)
+    assert await kept(ada, topic, photo) == "kept"
+    await ada.call("blob.clear", topic_id=topic)
+    assert await fetch(ada, topic, photo) == PICTURE
+
+
+@pytest.mark.parametrize("is_full", [True, False], ids=["a full disk", "a slow save"])
+@in_town
+async def test_an_upload_goes_on_when_its_secret_is_saved_at_last(town, monkeypatch, is_full):
+    _, ada, ben, topic, photo = await upload(town, monkeypatch)
+    log, appended = ada.laptop.sidecar.node.groups.open[bytes.fromhex(topic)].group.log, LogSaver._appended
+    slow_until = get_running_loop().time() + (0 if is_full else PATIENCE_S + 15)
+
+    def append_slowly(saver, size, trouble):
+        wait_s = slow_until - get_running_loop().time() if saver._log is log else 0
+        get_running_loop().call_later(wait_s, appended, saver, size, trouble)
+
+    monkeypatch.setattr(LogSaver, "_appended", append_slowly)
+    with full_disk(ada.laptop) if is_full else nullcontext():
+        await ben.call("topic.leave", topic_id=topic, discard=True)
+        await sleep(PATIENCE_S + 5)
+        assert await kept(ada, topic, photo, timeout_ms=0) != "kept"
+    await sleep(90)
     assert await kept(ada, topic, photo) == "kept"
     await ada.call("blob.clear", topic_id=topic)
     assert await fetch(ada, topic, photo) == PICTURE
