@@ -1,4 +1,4 @@
-"""Who may learn our address (docs/guides/discovery.md#who-sees-your-ip-address)."""
+"""Who may learn our address (docs/guides/addresses.md#who-sees-your-ip-address)."""
 
 from types import SimpleNamespace
 
