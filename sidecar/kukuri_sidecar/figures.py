@@ -350,6 +350,20 @@ class MessageHealth(Struct):
     ]
 
 
+class KnockHealth(Struct):
+    """Knocks are sealed notes in the DHT, by which devices meet when one of them lacks a relay."""
+
+    box: Annotated[
+        Literal["unused", "ok", "spoiled"],
+        Meta(
+            description="The box in which others knock. `unused`: this node has no DHT, or neither a group "
+            "nor a named peer to wait for. `spoiled`: somebody has frozen or overwritten it, so devices "
+            "without a relay may not meet this one."
+        ),
+    ]
+    knocking_at: Annotated[int, Meta(description="Number of absent peers at which this node knocks.")]
+
+
 class Health(Struct):
     """Health of the node and of its parts."""
 
@@ -371,3 +385,4 @@ class Health(Struct):
     peers: PeerHealth
     topics: TopicHealth
     messages: MessageHealth
+    knocks: KnockHealth

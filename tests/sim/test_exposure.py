@@ -9,8 +9,6 @@ import pytest
 
 from kits.account_kit import family, group, members, start, until
 from kukuri_sidecar.errors import SidecarError
-from kukuri_sidecar.node.reachability import relay_outage
-from kukuri_sidecar.node.reachability.relay_outage import DEAD_S
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket
 from sim.town.servers import RELAY_URL
@@ -276,8 +274,7 @@ async def test_whoever_fetches_by_a_ticket_for_everybody_goes_direct(town):
     "case", ["removal", "no relay", "no relay and a removal", "dead relay and a removal"]
 )
 @in_town
-async def test_members_meet_after_both_have_moved(town, monkeypatch, case):
-    monkeypatch.setattr(relay_outage, "DEAD_S", dead_s := DEAD_S // 10)
+async def test_members_meet_after_both_have_moved(town, case):
     ada, ben, eve = await laptops(town, 3, NO_RELAY if "no relay" in case else {})
     topic = await group(ada, "club", ben, eve)
     await sleep(20)
@@ -294,8 +291,7 @@ async def test_members_meet_after_both_have_moved(town, monkeypatch, case):
     else:
         ben.move()
         await ben.start()
-    most_s = dead_s + 180 if "dead" in case else 60
-    assert await town.talk([(topic, [ada, ben])], most_s) < most_s
+    assert await town.talk([(topic, [ada, ben])]) < 60
 
 
 @pytest.mark.long
@@ -345,35 +341,6 @@ async def test_an_outage_publishes_the_address_only_without_a_private_room(town)
     await group(ada, "club")
     await sleep(60)
     assert not await is_reached(fay, ada)
-
-
-@in_town
-async def test_ten_minutes_of_running_time_without_a_relay_lift_the_rule_until_one_answers(town):
-    async def is_lifted():
-        detail = (await ada.call("health.get"))["components"]["relay"]["detail"]
-        assert ("strangers" in detail) == (not ada.sidecar.node.peers.exposure.hides)
-        return "strangers" in detail
-
-    ada = await start(town, {})
-    await group(ada, "club")
-    bring_back = silence_relay(town)
-    ada.router.is_up = False
-    await sleep(0.7 * DEAD_S)  # Without the DHT, the fault may be our own line's.
-    ada.router.is_up = True
-    await relocate(ada)
-    await sleep(0.7 * DEAD_S)
-    assert not await is_lifted()
-    await relocate(ada)
-    await sleep(0.6 * DEAD_S)
-    assert await is_lifted()
-    await ada.quit()
-    bring_back()
-    await ada.start()
-    assert ada.sidecar.node.peers.exposure.hides
-    await sleep(10)
-    silence_relay(town)
-    await sleep(0.5 * DEAD_S)
-    assert not await is_lifted()
 
 
 @in_town

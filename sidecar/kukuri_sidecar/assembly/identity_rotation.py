@@ -83,7 +83,6 @@ def _state_before_shutdown(node: Node, secret: SecretKey) -> StartupState:
         transient_topics=frozenset(topic.topic_id for topic in remembered) - kept,
         wanted=peers.wanted_by_host,
         kept=tuple(peers.kept),
-        relay_down_s=node.outage.down_s,
         # Keep the routing tables, but pick a new DHT node id. Reusing the id would let observers link our old
         # and new identities.
         dht={

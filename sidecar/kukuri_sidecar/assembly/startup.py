@@ -118,7 +118,6 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     opinions = memory.opinions() if memory else []
     authors = files.authors() if files else AuthorLists()
     bans = memory.bans() if memory else []
-    relay_down_s = files.relay_down_s() if files else 0
     # A disabled DHT may be enabled later, so we still load its saved routing table.
     keeps_dht = files and config.dht.persist_table
     saved = DhtMemory(files, config.dht.bootstrap_nodes).nodes() if files and keeps_dht else {}
@@ -159,7 +158,6 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         saved_topics=saved_topics,
         traces=traces,
         kept=tuple(dict.fromkeys(kept)),
-        relay_down_s=relay_down_s,
         is_server=options.is_server,
         is_ephemeral=options.ephemeral,
     )

@@ -65,4 +65,3 @@ class RelayFacts(Struct, frozen=True):
     wanted: int = 0
     failing: int = 0
     reasons: tuple[str, ...] = ()
-    is_dead: bool = False  # For so long that the node has stopped hiding its address.

@@ -237,10 +237,10 @@ async def test_a_restored_device_remembers_a_removal_whose_log_it_has_erased(tmp
 
 @pytest.mark.parametrize("release", archives_with("outage"))
 @in_town
-async def test_the_outage_of_a_relay_is_counted_on(town, tmp_path, release):
-    down_s = unpack(release, tmp_path, town)["down_s"]
+async def test_a_profile_that_has_counted_an_outage_opens(town, tmp_path, release):
+    assert unpack(release, tmp_path, town)["down_s"] > 0
     async with host_with(town, tmp_path / "outage") as host:
-        assert host.laptop.sidecar.node.outage.down_s == down_s > 0
+        assert (await host.call("health.get"))["components"]["storage"]["last_error"] is None
 
 
 @on_virtual_clock

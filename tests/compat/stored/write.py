@@ -6,7 +6,6 @@ PYTHONPATH=sidecar:tests python -m compat.stored.write 0.11.0
 import json
 import os
 import shutil
-import socket
 import sys
 import tarfile
 import tempfile
@@ -26,7 +25,6 @@ from e2e.kept_files import add, kept, naming, share, share_private, trashes
 from e2e.private_messages import has_private, person, whisper
 from kits.folder_kit import write_folder
 from kits.sealing_kit import KEY
-from peers.dht_server import dht_server
 from peers.launcher import from_source, with_wrong_clock
 from peers.serve import serving
 from peers.sidecar import LOOPBACK, ROOT, Json, Sidecar, node, sidecar
@@ -438,19 +436,8 @@ async def write_restored_device(expected: Json) -> None:
         expected["invitation for the restored"] = await groups.invite(ada, topic)
 
 
-async def write_outage(expected: Json) -> None:
-    """The DHT answers, while nothing listens at the relay's port."""
-    file = anyio.Path("outage/relay-outage.json")
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        relay = {"urls": [f"http://127.0.0.1:{closed.getsockname()[1]}"]}
-        async with dht_server() as dht, node(data_dir=here("outage"), config=dht.config | {"relay": relay}):
-            await until(file.exists, "saved outage", 120)
-    expected["down_s"] = json.loads(await file.read_bytes())["down_s"]
-
-
 PARTS = (
-    *(write_outage, write_keeper, write_backup_of_the_keeper, write_backup_with_password),
+    *(write_keeper, write_backup_of_the_keeper, write_backup_with_password),
     *(write_handover, write_restored_device, write_profile, write_sealed_profile),
 )
 

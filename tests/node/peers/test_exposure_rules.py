@@ -35,9 +35,7 @@ class Node:
 
     now = 0.0
 
-    def __init__(
-        self, *, relay=None, config=None, record=None, is_named=False, is_relay_dead=False, **topics
-    ):
+    def __init__(self, *, relay=None, config=None, record=None, is_named=False, **topics):
         self.connections, self.timers, book = [], TimerQueue(), AddressBook()
         self.is_fellow = lambda peer: peer == PEER and topics.get("is_fellow", False)
         self.is_removed = lambda peer: peer == PEER and topics.get("is_removed", False)
@@ -46,7 +44,7 @@ class Node:
         config = msgspec.convert({"relay": {"urls": [OUR_RELAY]} | (relay or {})} | (config or {}), Config)
         context = SimpleNamespace(config=config, timer_queue=self.timers)
         records = PeerRecords({PEER: record} if record else {})
-        self.exposure = Exposure(context, self, book, records, lambda: self, lambda: is_relay_dead)
+        self.exposure = Exposure(context, self, book, records, lambda: self)
 
     def connections_to(self, peer):
         return [one for one in self.connections if one.peer == peer and not one.is_closed]
@@ -80,7 +78,6 @@ def clock(monkeypatch):
         "a removed member": ({"is_removed": True}, False),
         "direct with anybody": ({"relay": {"direct_with": "anybody"}}, True),
         "no relay is configured": ({"relay": {"urls": []}}, True),
-        "the relay has been dead for long": ({"is_relay_dead": True}, True),
     },
 )
 def test_who_may_see_our_address(facts, may_see):

@@ -38,7 +38,7 @@ class Dht:
         self._loop, self._rng = loop, rng
         self._wide = _wide_dht().copy(lambda: loop.now)
         self.bootstrap = self._wide.bootstrap()
-        self.record_keys = set()  # Other items are rosters.
+        self.record_keys, self.box_keys = set(), set()  # Other items are rosters.
 
     def start_churn(self):
         """From now on, half of the nodes leave each hour, and as many come."""
@@ -58,6 +58,7 @@ class Dht:
         elif query[b"q"] in (b"get", b"put"):
             key = asked.get(b"target") or sha1(asked[b"k"], usedforsecurity=False).digest()
             cause = "DHT records" if key in self.record_keys else "DHT rosters"
+            cause = "DHT boxes" if key in self.box_keys else cause
         else:
             cause = "DHT table"
         if (node := self._wide.live.get(socket.inet_aton(to[0]))) is None:
@@ -97,6 +98,8 @@ class RelayConnection:
 
     def _passes(self, messages):
         router = self._router
+        if self._process.laptop in self._relay.blocked_for:
+            return False
         if not (self._process.is_online and router is self._process.laptop.router and router.ip == self._ip):
             return False
         router.bytes["relay"] += TCP_SEGMENT_BYTES + sum(WEBSOCKET_FRAME_BYTES + len(one) for one in messages)
@@ -107,6 +110,7 @@ class Relay:
     def __init__(self, loop, rng):
         self.loop = loop
         self._table = RelayTable(rng, max_clients=1_000)
+        self.blocked_for = set()  # The networks of these laptops drop what goes to the relay.
 
     def open(self, process):
         self._perform(self._table.opened(connection := RelayConnection(self, process)))

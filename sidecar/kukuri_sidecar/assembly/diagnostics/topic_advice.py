@@ -113,6 +113,16 @@ TEXTS = {  # code: (message, remedy)
         "Members are known or have been here lately, but none of them answers.",
         "Ask one to open the app. If it is open, a firewall is in the way: check `relay.urls` on both sides.",
     ),
+    "knocking": (
+        "This device has left its addresses for absent members in the DHT, sealed for each of them.",
+        "Keep the app running. A member who is online answers within five minutes, unless its version is "
+        "before 0.12.0. Without a relay on both sides, some routers still keep the two apart.",
+    ),
+    "box_spoiled": (
+        "Somebody has frozen or overwritten {whose} box in the DHT, so the two may meet only through a relay.",
+        "Use a network in which a relay of `relay.urls` answers, or join by a new invitation while both are "
+        "online. The box recovers two hours after its last write.",
+    ),
     "mtu_too_small": (
         "Small packets reach a peer, but full-size ones do not: the MTU is too small, or QUIC is filtered.",
         "Raise the MTU of the VPN or router to at least 1,280 bytes, or add a relay if there is none.",

@@ -138,6 +138,7 @@ def meeting_findings(
         yield finding("shared_address")
     if is_sought and not answered:
         yield _unreachable(node, finding("members_unreachable", sought))
+    yield from _knock_findings(node, topic)
     if outsiders and not is_findable:
         yield outside_room(outsiders)
     if topic.access.is_admitted and topic.access.has_persons:
@@ -151,6 +152,17 @@ def meeting_findings(
     if not (is_sought or is_shared) and any(one.found for one in searches):
         yield _unreachable(node, SILENT_ADDRESS)
     yield from (of_advice(one.advice_id) for one in checks if one.advice_id and one.id not in leading)
+
+
+def _knock_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
+    if not topic.access.has_persons:
+        return
+    if node.knocks.health().box == "spoiled":
+        yield finding("box_spoiled", whose="this device's")
+    if frozen := [*filter(topic.join.has_candidate, node.knocks.frozen())]:
+        yield finding("box_spoiled", frozen, whose="a member's")
+    if knocked_at := [*filter(topic.join.has_candidate, node.knocks.knocked_at())]:
+        yield finding("knocking", knocked_at)
 
 
 def _unreachable(node: NodeView, found: Finding) -> Finding:

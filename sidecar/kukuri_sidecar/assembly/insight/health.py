@@ -294,7 +294,6 @@ def _relay(relay: RelayFacts | None) -> HealthVerdict:
         return HealthVerdict("starting", "no relay serves us yet")
     silence = f"no answer of {relay.wanted} relay{'s' if relay.wanted > 1 else ''}"
     detail = _explain(relay.reasons) or ": ".join([silence, *relay.reasons[:1]])
-    detail += "; after ten minutes of that, strangers can learn this device's address" * relay.is_dead
     return HealthVerdict("failed", detail, "relay_unavailable")
 
 

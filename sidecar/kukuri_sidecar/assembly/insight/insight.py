@@ -41,6 +41,7 @@ from kukuri_sidecar.node.discovery.rechecks import Rechecks
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
 from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
+from kukuri_sidecar.node.rendezvous.knocks import Knocks
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.storage.profile import Profile
@@ -71,6 +72,7 @@ class NodeView(Surveyed, Protocol):
     discovery: DiscoveryService
     rechecks: Rechecks
     rendezvous: Rendezvous
+    knocks: Knocks
 
 
 class Insight(Service):
@@ -215,6 +217,7 @@ class Insight(Service):
                 out_per_s_1m=round(published, 2),
                 last_received_ms=counters.last_received_ms,
             ),
+            knocks=self._services.knocks.health(),
         )
 
     def _collect(self) -> Facts:
@@ -235,9 +238,7 @@ class Insight(Service):
             is_dht_private=services.dht.is_private,
             dns=tallies["dns"] if config.enable_dns else None,
             pkarr=tallies["pkarr"] if config.enable_pkarr else None,
-            relay=services.home.facts(is_dead=services.peers.exposure.is_relay_dead())
-            if config.relay.mode != "disabled"
-            else None,
+            relay=services.home.facts() if config.relay.mode != "disabled" else None,
             local=local.facts() if local else None,
             datagrams_sent=udp.sent,
             datagrams_refused=udp.send_failed,

@@ -41,7 +41,6 @@ class OwnSide(Struct, frozen=True):
 
     home_relay: Callable[[], str | None] = lambda: None
     home_chosen: Callable[[], Awaitable[None]] = checkpoint
-    is_relay_dead: Callable[[], bool] = lambda: False
     # They tell whether a peer's private address is in one of our subnets.
     addresses: Callable[[], Iterable[SocketAddr] | None] = lambda: None
     finder: Callable[[], Finder | None] = lambda: None

@@ -76,11 +76,11 @@ class HomeRelay(Service):
         """Wake the tasks that are waiting for the state of a relay connection to change."""
         self._news.ring()
 
-    def facts(self, *, is_dead: bool = False) -> RelayFacts:
+    def facts(self) -> RelayFacts:
         """Return the state of the connections to the configured relays, for the health check."""
         reasons = [str(error.details["reason"]) for error in map(self._paths.failure, self._urls) if error]
         home = self.url if self.url and self._is_measured(self.url) else None
-        return RelayFacts(home, len(self._urls), len(reasons), tuple(reasons), is_dead)
+        return RelayFacts(home, len(self._urls), len(reasons), tuple(reasons))
 
     async def ask(self, url: str) -> RelayUnavailable | None:
         """Wait until the relay connection succeeds or fails, connecting if needed. There is no timeout.

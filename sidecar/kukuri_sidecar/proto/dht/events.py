@@ -89,6 +89,8 @@ class GetMutable(Struct, frozen=True):
     """Whether its queries go first when look-ups wait for the rate limits."""
     is_routine: bool = False
     """Whether nobody waits for it, so that it may be slow to save queries."""
+    only: NodeInfo | None = None
+    """The only remote node to query, or None for a normal iterative look-up."""
 
 
 class GetImmutable(Struct, frozen=True):

@@ -36,8 +36,11 @@ def examine(group: Group, peer: bytes, contents: Sequence[bytes]) -> bool:
 
 def proofs_for(group: Group, peer: bytes) -> bytes:
     """Return what shows a stranger that we hold the log. Fillers hide how many removals that has."""
-    if group.own is None or peer in group.log.by_key:
-        return b""
+    return b"" if group.own is None or peer in group.log.by_key else own_proofs(group, peer)
+
+
+def own_proofs(group: Group, peer: bytes) -> bytes:
+    """Return the same for any peer, as one that we know may not know us."""
     first, *later = (one.record.signature for one in group.roster.landmarks)
     secrets = [first, *later[1 - PROOFS :]]
     secrets += [group.device.seed + first + bytes([at]) for at in range(len(secrets), PROOFS)]
@@ -52,16 +55,21 @@ def introduction(group: Group, peer: bytes, proofs: bytes, requests: Sequence[Re
     written, which nobody else could bring it.
     """
     own, former = group.own, [key.endpoint_id for key in group.keyring.former]
-    if own is None or peer in group.log.by_key or peer in group.claims or peer in group.refused:
+    if own is None or not _is_unknown(group, peer):
         return 0
-    # Whoever came by an invitation that we know as withdrawn may be in doubt, and must show its log first.
-    is_withdrawn = any(via.is_ended for one in requests for via in group.log.by_key.get(one.key, ()))
-    if proofs and not is_withdrawn and _is_insider(group, peer, proofs):
+    if is_missed_member(group, peer, proofs, requests):
         return (1 << len(group.log.entries)) - 1
     via = group.log.via_of(own.made[0])
     if group.admit_to_home and via:  # It may have admitted itself with the recovery secret.
         return 1 << via.made[0].index | 1 << own.made[0].index
     return sum(1 << one.index for one in own.made if one.chain and one.chain[0].key in former)
+
+
+def is_missed_member(group: Group, peer: bytes, proofs: bytes, requests: Sequence[Request]) -> bool:
+    """Return whether the proofs show a member whose admission we have missed."""
+    # Whoever came by an invitation that we know as withdrawn may be in doubt, and must show its log first.
+    is_withdrawn = any(via.is_ended for one in requests for via in group.log.by_key.get(one.key, ()))
+    return bool(proofs) and _is_unknown(group, peer) and not is_withdrawn and _is_insider(group, peer, proofs)
 
 
 def is_news(group: Group, device: bytes) -> bool:
@@ -75,6 +83,10 @@ def examine_referred(group: Group, device: bytes, contents: Sequence[bytes]) -> 
     """Note the claim of a device that somebody else has met, if the records show it. Raises DecodeError."""
     if is_news(group, device):
         _note_doubt(group, device, Doubts(_trial(group, device, contents)), is_referred=True)
+
+
+def _is_unknown(group: Group, peer: bytes) -> bool:
+    return peer not in group.log.by_key and peer not in group.claims and peer not in group.refused
 
 
 def _is_insider(group: Group, peer: bytes, proofs: bytes) -> bool:

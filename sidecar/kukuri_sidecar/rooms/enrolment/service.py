@@ -58,7 +58,8 @@ class Enrolment(Carrier):
         self._applicant: Applicant | None = None
         self._is_running = self._is_booked = False
         self.roll.configure(groups.context.config)  # Restored groups dial them before this service starts.
-        groups.on_change, groups.on_neighbor_down = self._book_survey, self._neighbor_down
+        groups.on_change.connect(self._book_survey)
+        groups.on_neighbor_down = self._neighbor_down
 
     @property
     def applicant(self) -> Applicant:

@@ -45,7 +45,6 @@ HINTS_FILE = "peer-hints.json"
 OPINIONS_FILE = "opinions.json"
 BANS_FILE = "bans.json"
 RECORDS_FILE = "records.json"
-OUTAGE_FILE = "relay-outage.json"
 # Maximum number of topics to restore. It equals the upper bound of the `limits.topics` option.
 MAX_TOPICS = 4_096
 # At most this many peers are saved, which is all of the largest address book.
@@ -301,11 +300,6 @@ class _RecordsFile(Struct):
     records: Entries[RememberedRecord]
 
 
-class _OutageFile(Struct):
-    version: Literal[1]
-    down_s: Annotated[int, Meta(ge=0)]
-
-
 FILE_TYPES: dict[str, type[Struct]] = {
     TOPICS_FILE: _TopicsFile,
     PRIVATE_TOPICS_FILE: _PrivateTopicsFile,
@@ -319,7 +313,7 @@ FILE_TYPES: dict[str, type[Struct]] = {
 class Memory(StateFiles):
     """Loads and saves the node's state files, such as its topics, known peers and bans."""
 
-    _has_traces_file = _has_outage_file = False
+    _has_traces_file = False
     _secret_files: frozenset[str] = frozenset()  # Those that exist.
     _opinions_file: _OpinionsFile | None = None  # As last read or written: its parts are saved separately.
 
@@ -380,18 +374,6 @@ class Memory(StateFiles):
         """Return the saved timestamp of each endpoint's newest address record."""
         file = self.load(RECORDS_FILE, _RecordsFile)
         return file.records[-MAX_RECORDS:] if file else []
-
-    def relay_down_s(self) -> int:
-        """Return the running time since a relay last answered."""
-        file = self.load(OUTAGE_FILE, _OutageFile)
-        self._has_outage_file = file is not None
-        return file.down_s if file else 0
-
-    def save_relay_down_s(self, down_s: int) -> None:
-        """Replace that time; the first outage creates the file. Raises StorageError."""
-        if down_s or self._has_outage_file:
-            self._has_outage_file = True
-            self.save(OUTAGE_FILE, _OutageFile(VERSION, down_s))
 
     def save_topics(self, topics: Iterable[RememberedTopic]) -> None:
         """Replace the remembered topics. Raises StorageError when the write fails."""
@@ -468,11 +450,8 @@ class Keeper:
         opinions: Callable[[], Sequence[RememberedOpinion]] = tuple,
         bans: Callable[[], Sequence[RememberedBan]] = tuple,
         hints: Callable[[], Sequence[RememberedHint]] = tuple,
-        relay_down_s: Callable[[], int] = int,
     ) -> None:
         self._memory = memory
-        self._relay_down_s = relay_down_s
-        self._saved_down_s: int | None = None
         self._peers = peers
         self._records = records
         self._opinions = opinions
@@ -496,9 +475,6 @@ class Keeper:
         async with self._lock:
             if self.is_on:
                 await self._save()
-            if (down_s := self._relay_down_s()) != self._saved_down_s:
-                self._saved_down_s = down_s
-                await _write(partial(self._memory.save_relay_down_s, down_s))
 
     async def save_hints(self) -> None:
         """Write only the hints, if they have changed."""

@@ -13,7 +13,6 @@ from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.dht.memory import DhtMemory
 from kukuri_sidecar.node.peers.pool import PeerPool
-from kukuri_sidecar.node.reachability.relay_outage import RelayOutage
 from kukuri_sidecar.node.service import NodeContext, Service
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic
 from kukuri_sidecar.node.topics.topics import Topics
@@ -99,7 +98,6 @@ class Autosave(Service):
         peers: PeerPool,
         topics: Topics,
         dht: Dht,
-        outage: RelayOutage,
     ) -> None:
         self._dht = dht
         self.topics = SavedTopics(files, topics, state.saved_topics)
@@ -111,7 +109,6 @@ class Autosave(Service):
             partial(held_opinions, peers.opinions),
             partial(held_bans, peers.reputation, context.wall_ms),
             partial(needed_hints, peers.book, peers, topics.remembered),
-            lambda: outage.down_s,
         )
         topics.parts[Place.SAVING_HINTS] = partial(_SavingHints, keeper=self.keeper)
         self.dht_memory = DhtMemory(files, context.config.dht.bootstrap_nodes)

@@ -54,7 +54,6 @@ class StartupState(Struct, frozen=True, kw_only=True):
     transient_topics: frozenset[str] = frozenset()
     wanted: tuple[EndpointId, ...] = ()  # peers that the application asked to connect to in this run
     kept: tuple[EndpointId, ...] = ()  # peers that the application asked us to dial after every restart
-    relay_down_s: int = 0
     is_server: bool = False
     is_ephemeral: bool = False  # The host has asked for a node that remembers nothing.
 

@@ -1,0 +1,1 @@
+"""Dialling through the DHT: ``box`` reads the knocks for us, and ``visits`` schedules and writes ours."""
