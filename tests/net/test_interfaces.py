@@ -6,8 +6,10 @@ from types import SimpleNamespace
 import ifaddr
 import pytest
 
+from kits.named_rows import table
 from kukuri_sidecar.net import interfaces
-from kukuri_sidecar.net.interfaces import Link, links, local_addresses
+from kukuri_sidecar.net.address_states import State
+from kukuri_sidecar.net.interfaces import Link, links, local_addresses, superseded_addresses, usable_addresses
 
 
 @pytest.fixture
@@ -115,3 +117,33 @@ def test_the_lan_comes_before_vpns_and_bridges(monkeypatch, names, route):
     addresses = local_addresses()
     assert addresses[:2] == ("10.0.0.2", "10.0.1.2")
     assert len(addresses) == len(names)
+
+
+HARDWARE = "2001:db8::211:22ff:fe33:4455"
+
+
+@table(
+    ("current", "deprecated", "usable", "superseded"),
+    {
+        "a successor": (["fd00::2"], ["fd00::1"], ["fd00::1", "fd00::2"], ["fd00::1"]),
+        "only IPv4 is current": (["10.0.0.2"], ["fd00::1"], ["10.0.0.2", "fd00::1"], []),
+        "only a link-local one is current": (["fe80::2"], ["fd00::1"], ["fd00::1"], []),
+        "only the hardware's is current": (
+            [HARDWARE],
+            ["2001:db8::1"],
+            ["2001:db8::1", HARDWARE],
+            ["2001:db8::1"],
+        ),
+        "the hardware's is deprecated too": ([], [HARDWARE, "2001:db8::1"], ["2001:db8::1"], []),
+    },
+)
+def test_a_deprecated_address_gives_way_to_a_current_one(current, deprecated, usable, superseded):
+    link = Link("eth0", 2, tuple(map(ipaddress.ip_interface, current + deprecated)), frozenset(deprecated))
+    assert list(usable_addresses([link])) == usable
+    assert superseded_addresses([link]) == set(superseded)
+
+
+def test_of_unusable_addresses_only_a_link_local_one_stays_for_mdns(machine, monkeypatch):
+    machine += [("fd00::1", 0, 0), ("fe80::1", 0, 2)]
+    monkeypatch.setattr(interfaces, "states", lambda own: dict.fromkeys(own, State.UNUSABLE))
+    assert [str(one.ip) for link in links() for one in link.addresses] == ["fe80::1"]

@@ -9,6 +9,7 @@ import sys
 
 import pytest
 
+from kukuri_sidecar.net.address_states import State
 from kukuri_sidecar.net.ip_helper import (
     Adapter,
     DnsServerNode,
@@ -19,7 +20,7 @@ from kukuri_sidecar.net.ip_helper import (
 )
 
 UP, DOWN = 1, 2
-TENTATIVE, PREFERRED = 1, 4
+TENTATIVE, DUPLICATE, DEPRECATED, PREFERRED = 1, 2, 3, 4
 _kept: list[object] = []  # keeps objects alive, because a pointer does not
 
 
@@ -82,12 +83,18 @@ def test_only_what_is_connected_has_addresses() -> None:
             FriendlyName="Wi-Fi",
             IfIndex=12,
             FirstUnicastAddress=chained(
-                own("192.168.1.7", 24), own("fe80::7", 64), own("fd00::7", 64, TENTATIVE)
+                own("192.168.1.7", 24),
+                own("fe80::7", 64),
+                own("fd00::7", 64, TENTATIVE),
+                own("fd00::8", 64, DUPLICATE),
+                own("fd00::9", 64, DEPRECATED),
             ),
         ),
         Adapter(OperStatus=UP, FriendlyName="IPv6 only", Ipv6IfIndex=13),
     )
-    assert links_of(first[0]) == [("Wi-Fi", 12, ["192.168.1.7/24", "fe80::7/64"]), ("IPv6 only", 13, [])]
+    states = {"192.168.1.7/24": State.CURRENT, "fe80::7/64": State.CURRENT, "fd00::9/64": State.DEPRECATED}
+    usable = {ipaddress.ip_interface(text): state for text, state in states.items()}
+    assert links_of(first[0]) == [("Wi-Fi", 12, usable), ("IPv6 only", 13, {})]
 
 
 @pytest.mark.skipif(sys.maxsize < 1 << 32, reason="64-bit Windows only")

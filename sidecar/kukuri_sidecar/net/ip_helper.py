@@ -10,13 +10,16 @@ from collections.abc import Iterator
 from ctypes import POINTER, Structure, c_char_p, c_int32, c_uint8, c_uint32, c_uint64, c_void_p, c_wchar_p
 from typing import Any
 
+from kukuri_sidecar.net.address_states import State
+
+Addresses = dict[ipaddress.IPv4Interface | ipaddress.IPv6Interface, State]
+
 _IS_UP = 1  # IfOperStatusUp in the Windows API: the adapter is connected
 _BUFFER_BYTES = 15_000  # the initial buffer size that Microsoft recommends for GetAdaptersAddresses
 _OVERFLOW = 111
 _INDIRECT = 4  # MIB_IPROUTE_TYPE_INDIRECT: the route's next hop is a router
-# Lowest DadState (duplicate address detection state) at which an address is usable. The usable states are
-# IpDadStateDeprecated (3) and IpDadStatePreferred (4).
-_IS_VALID = 3
+# The usable values of DadState (duplicate address detection): IpDadStateDeprecated and IpDadStatePreferred.
+_STATES = {3: State.DEPRECATED, 4: State.CURRENT}
 _SOCKADDR_IN6_BYTES = 28
 # Windows lists placeholder addresses with this prefix for an adapter that has no IPv6 DNS server.
 _NO_SERVER = "fec0:0:0:ffff::"
@@ -108,8 +111,8 @@ def dns_servers() -> list[str]:
     return servers_of(_first_adapter())
 
 
-def links() -> list[tuple[str, int, list[str]]]:
-    """Return (name, interface index, addresses in CIDR notation) for every connected adapter."""
+def links() -> list[tuple[str, int, Addresses]]:
+    """Return (name, interface index, usable addresses) for every connected adapter."""
     return links_of(_first_adapter())
 
 
@@ -123,17 +126,17 @@ def servers_of(first: Adapter | None) -> list[str]:
     return [host for host in dict.fromkeys(hosts) if not host.startswith(_NO_SERVER)]
 
 
-def links_of(first: Adapter | None) -> list[tuple[str, int, list[str]]]:
-    """Return (name, index, CIDR addresses) for each connected adapter in the linked list ``first``."""
+def links_of(first: Adapter | None) -> list[tuple[str, int, Addresses]]:
+    """Return (name, index, usable addresses) for each connected adapter in the linked list ``first``."""
     return [
         (
             adapter.FriendlyName,
             adapter.IfIndex or adapter.Ipv6IfIndex,
-            [
-                f"{_host(own.Address).partition('%')[0]}/{own.OnLinkPrefixLength}"
+            {
+                ipaddress.ip_interface((_host(own.Address).partition("%")[0], own.OnLinkPrefixLength)): state
                 for own in _chain(adapter.FirstUnicastAddress)
-                if own.DadState >= _IS_VALID
-            ],
+                if (state := _STATES.get(own.DadState))
+            },
         )
         for adapter in _connected(first)
     ]

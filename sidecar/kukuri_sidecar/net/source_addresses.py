@@ -67,6 +67,11 @@ class SourceAddresses:
                 dialled.routed, dialled.is_pinned = routed, self._may_keep(peer, dialled.address, routed, now)
         return dialled.source if dialled.is_pinned else None
 
+    def dialled(self, peer: Address) -> str | None:
+        """Return the address of ours that the last datagram from ``peer`` was sent to, if we know it."""
+        dialled = self._peers.get(peer)
+        return str(ip_address(dialled.address)) if dialled else None
+
     def forget(self, peer: Address) -> None:
         """Let the system choose until the peer's next datagram."""
         self._peers.pop(peer, None)

@@ -51,7 +51,9 @@ def watching(monkeypatch, *links):
     changes = []
     context = Mock(config=Config(), secret=SecretKey(bytes([1]) * 32), network_changed=changes.append)
     dht = Mock(public_addresses=(), public_ports={}, voted={})
-    local = LocalEndpoint(context, Mock(bound=(), connections=()), dht, Mock(url=RELAY), lambda: False)
+    local = LocalEndpoint(
+        context, Mock(bound=(), connections=(), hosts_in_use=set), dht, Mock(url=RELAY), lambda: False
+    )
     local.check()
     return local, changes
 
@@ -93,3 +95,12 @@ def test_a_move_is_told_and_outdates_what_the_old_network_showed(
     assert any(NetworkChange.INTERFACE_LOST in one for one in changes) is ("192.0.2.7" not in outer)
     assert (SEEN in local.addresses()) is not has_moved
     assert local.status().udp_blocked is not has_moved
+
+
+def test_a_deprecation_is_a_move_that_breaks_no_connection(monkeypatch):
+    own = ip_interface("fd00::1/64"), ip_interface("fd00::2/64")
+    before, after = ([Link("card", 2, own, frozenset(old))] for old in ([], ["fd00::1"]))
+    local, changes = watching(monkeypatch, (before, []), (after, []), (after, []))
+    local.check()
+    local.check()
+    assert changes == [NetworkChange.MOVED]

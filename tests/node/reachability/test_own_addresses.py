@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kits.named_rows import table
 from kukuri_sidecar.node.reachability.own_addresses import (
     MAX_OWN_ADDRESSES,
     forwarded_addresses,
@@ -167,3 +168,33 @@ def test_only_ports_of_the_address_that_the_dht_sees_are_announced() -> None:
     assert forwarded_addresses([str(named)], mapped, [SocketAddr(mapped.host, 3)]) == (mapped,)
     assert forwarded_addresses([], mapped, [SocketAddr("2600::1", 3)]) == (mapped,)
     assert forwarded_addresses([], SocketAddr("100.64.0.1", 2), []) == ()
+
+
+OLD, NEW = SocketAddr("2a01:4f8::1", ANY_V6.port), SocketAddr("2a01:4f8::2", ANY_V6.port)
+
+
+@table(
+    ("given", "named"),
+    {
+        "unused": ({}, [NEW]),
+        "used by a connection": ({"in_use": [OLD.host]}, [NEW, OLD]),
+        "seen by the DHT earlier": ({"seen_by_dht": [OLD]}, [NEW]),
+        "seen by the relay, and used": ({"seen_by_relay": [OLD], "in_use": [OLD.host]}, [NEW, OLD]),
+        "advertised": ({"advertised": [str(OLD)]}, [OLD, NEW]),
+        "bound": ({"bound": [OLD]}, [OLD]),
+    },
+)
+def test_a_superseded_address_is_named_only_in_use(given, named):
+    usual = {
+        "bound": [ANY_V6],
+        "interfaces": [OLD.host, NEW.host],
+        "advertised": [],
+        "superseded": [OLD.host],
+    }
+    assert [address for address, _ in own_addresses(**usual | given)] == named
+
+
+def test_superseded_addresses_in_use_push_out_no_current_one():
+    old, current = [f"fd00::{n}" for n in range(1, 8)], ["10.0.0.1", "10.0.0.2", "fd00:1::1", "fd00:1::2"]
+    named = own_addresses([ANY_V4, ANY_V6], old + current, [], superseded=old, in_use=old)
+    assert [address.host for address, _ in named] == current + old[:4]

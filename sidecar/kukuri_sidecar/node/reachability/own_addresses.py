@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Literal
 
 from kukuri_sidecar.common_types import AddressSource
@@ -22,6 +22,8 @@ def own_addresses(
     seen_by_dht: Iterable[SocketAddr] = (),
     mapped: SocketAddr | None = None,
     seen_by_relay: Iterable[SocketAddr] = (),
+    superseded: Collection[str] = (),
+    in_use: Collection[str] = (),
 ) -> tuple[tuple[SocketAddr, AddressSource], ...]:
     """Return the addresses at which we may be reachable, as (address, source) pairs, the likeliest first.
 
@@ -31,6 +33,9 @@ def own_addresses(
     A wildcard socket contributes every interface address of its IP family, or loopback if the machine has no
     addresses. If the result would exceed ``MAX_OWN_ADDRESSES``, we drop the last interface addresses,
     keeping a balance of IPv4 and IPv6.
+
+    The deprecated addresses in ``superseded`` come last, and only if they are ``in_use`` by a connection. The
+    host can still name one by binding or advertising it.
     """
     found: dict[SocketAddr, AddressSource] = {SocketAddr.parse(text): "advertised" for text in advertised}
     outer: dict[SocketAddr, AddressSource] = {mapped: "port_mapping"} if mapped else {}
@@ -40,13 +45,19 @@ def own_addresses(
     for address in seen_by_relay:
         outer.setdefault(address, "relay")
     for address in sorted(outer, key=lambda one: not is_public(one.host)):
-        found.setdefault(address, outer[address])
+        if address.host not in superseded:
+            found.setdefault(address, outer[address])
     own: dict[SocketAddr, None] = {}
+    last: list[SocketAddr] = []
     for address in bound:
         hosts: Sequence[str] = [address.host]
         if ipaddress.ip_address(address.host).is_unspecified:
             reachable = interfaces or ["127.0.0.1", "::1"]
             hosts = [host for host in reachable if (":" in host) is address.is_ipv6]
+            last += [
+                SocketAddr(host, address.port) for host in hosts if host in superseded and host in in_use
+            ]
+            hosts = [host for host in hosts if host not in superseded]
         own |= dict.fromkeys(SocketAddr(host, address.port) for host in hosts)
     v4 = [address for address in own if not address.is_ipv6 and address not in found]
     v6 = [address for address in own if address.is_ipv6 and address not in found]
@@ -59,6 +70,8 @@ def own_addresses(
     is_enclosed = mapped and not is_public(mapped.host) and all(one.host != mapped.host for one in seen)
     if mapped and is_enclosed and found[mapped] == "port_mapping":
         found[mapped] = found.pop(mapped)
+    for address in last:
+        found.setdefault(address, "interface")
     return tuple(found.items())[:MAX_OWN_ADDRESSES]
 
 
