@@ -132,6 +132,7 @@ class Multicast:
         self._sockets: list[GroupSocket] = []
         # The error from opening a socket during the last interface update; None if all sockets opened.
         self.last_error: OSError | None = None
+        self.is_port_taken = False  # True if another program's hold on the port was among those errors.
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Receive mDNS datagrams until cancelled. The sockets stay open for sending until ``close``."""
@@ -157,13 +158,14 @@ class Multicast:
                 self._sockets.remove(udp)
                 udp.close()
         missing = wanted - {(udp.link, udp.family) for udp in self._sockets}
-        self.last_error = None
+        self.last_error, self.is_port_taken = None, False
         is_new = False
         for link, family in sorted(missing, key=lambda one: (one[0].index, one[1])):
             try:
                 udp = GroupSocket(link, family)
             except OSError as exc:
                 self.last_error = exc
+                self.is_port_taken |= exc.errno == errno.EADDRINUSE
                 _log.info("no local discovery on %s (%s): %s", link.name, family.name, exc)
                 continue
             is_new = True

@@ -45,13 +45,15 @@ class LocalFacts(Struct, frozen=True):
     """Status of LAN discovery.
 
     ``links`` counts the network links that we multicast on. ``heard`` counts received multicast messages,
-    including our own. ``is_deaf`` means that nothing has arrived since we last sent.
+    including our own. ``is_deaf`` means that nothing has arrived since we last sent. ``is_port_taken`` means
+    that another program holds the port of mDNS exclusively, for at least one address family.
     """
 
     links: int
     heard: int
     error: str | None
     is_deaf: bool = False
+    is_port_taken: bool = False
 
 
 class RelayFacts(Struct, frozen=True):

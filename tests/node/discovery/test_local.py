@@ -71,6 +71,7 @@ class Plug:
     def __init__(self, cable: Cable, received: Callable[[bytes, str], None]) -> None:
         self.cable, self.received = cable, received
         self.last_error = None
+        self.is_port_taken = False
         self.links: tuple[Link, ...] = ()
         cable.plugs.append(self)
 

@@ -69,8 +69,8 @@ ADVICE = {
     "more slowly, or raise `limits.publish_per_s`.",
     "port_taken": "Another program uses the UDP port. End it, or choose another port in `net.bind_v4` and "
     "`net.bind_v6`; port 0 takes a free one.",
-    "multicast_port_taken": "Another program keeps the port of local discovery for itself. End it to find "
-    "peers on the local network.",
+    "multicast_port_taken": "Another program keeps UDP port 5353 for itself, which is needed to find peers "
+    "on the local network. End it, or let it share the port.",
     "multicast_dead": "The local network does not carry multicast, so peers there find each other only in "
     "other ways. Some access points have a switch for it.",
     "local_network_forbidden": "macOS keeps this app from the local network. Switch it on in System "

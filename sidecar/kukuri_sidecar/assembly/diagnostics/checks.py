@@ -231,7 +231,7 @@ def limits(found: Found) -> CheckVerdict:
 def port_conflict(found: Found) -> CheckVerdict:
     """Check whether another program uses one of our ports."""
     if found.now.is_multicast_port_taken:
-        evidence = "another program keeps the multicast port for itself"
+        evidence = "another program keeps UDP port 5353 for itself"
         return CheckVerdict("warn", evidence, "multicast_port_taken")
     return CheckVerdict("ok", f"{_count(len(found.now.bound), 'UDP port')} bound")
 

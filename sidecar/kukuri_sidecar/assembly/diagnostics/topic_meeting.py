@@ -119,8 +119,13 @@ def meeting_findings(
     if not answered and node.peers.narrow_paths.is_found():
         yield finding("mtu_too_small")
     yield from (of_advice(one.advice_id) for one in checks if one.advice_id and one.id in leading)
+    is_port_taken = _is_port_taken(node, topic)
+    port_leads = is_port_taken and not (is_findable or answered)
+    if port_leads:
+        yield of_advice("multicast_port_taken")
     if not (searches or topic.join.candidates):
-        yield finding("no_way_to_meet")
+        if not is_port_taken:
+            yield finding("no_way_to_meet")
         return
     yield from (finding(code, [peer]) for peer, code in answered.items() if code != "peer_not_in_room")
     if not topic.access.is_admitted:
@@ -151,6 +156,14 @@ def meeting_findings(
     if not (is_sought or is_shared) and any(one.found for one in searches):
         yield _unreachable(node, SILENT_ADDRESS)
     yield from (of_advice(one.advice_id) for one in checks if one.advice_id and one.id not in leading)
+    if is_port_taken and not port_leads:
+        yield of_advice("multicast_port_taken")
+
+
+def _is_port_taken(node: NodeView, topic: Topic) -> bool:
+    """Return whether another program hinders the topic's search of the local network."""
+    local = node.discovery.local_network
+    return local is not None and local.is_port_taken and node.rendezvous.nearby(topic.topic_id) is not None
 
 
 def _unreachable(node: NodeView, found: Finding) -> Finding:

@@ -302,6 +302,9 @@ def _local(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     local = facts.local
     if local is None:
         return OFF
+    if local.is_port_taken:
+        detail = "another program keeps UDP port 5353 for itself: end it, or let it share the port"
+        return HealthVerdict("degraded" if local.links else "failed", detail, local.error)
     if not local.links:
         if local.error:
             return HealthVerdict("failed", "the network refuses multicast", local.error)

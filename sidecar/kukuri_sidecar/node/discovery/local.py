@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 
 import anyio
@@ -11,7 +10,7 @@ from kukuri_sidecar.errors import NoAddresses, Offline
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.net.interfaces import Link, links
-from kukuri_sidecar.net.multicast import Multicast
+from kukuri_sidecar.net.multicast import PORT, Multicast
 from kukuri_sidecar.node.discovery.local_topics import LocalTopics
 from kukuri_sidecar.node.discovery.provider import MAX_ADDRESSES, Disclosure, Discovered, found_event
 from kukuri_sidecar.node.states import LocalFacts
@@ -140,7 +139,10 @@ class LocalNetwork:
         self._data = data
         self._say()
         if data.addresses and not self._reached:
-            raise Offline("no local network supports multicast") from self._multicast.last_error
+            taken = f"another program keeps UDP port {PORT} for itself"
+            raise Offline(
+                taken if self.is_port_taken else "no local network supports multicast"
+            ) from self._multicast.last_error
         if data != EndpointData() and not data.addresses:
             raise NoAddresses("the local network keeps no record without addresses", source_errors={})
         return self._reached
@@ -151,13 +153,14 @@ class LocalNetwork:
         The message count includes our own looped-back messages.
         """
         error = Offline.kind if self._multicast.last_error else None
-        return LocalFacts(len(self._multicast.links), self._core.counters.received, error, self._is_deaf)
+        return LocalFacts(
+            len(self._multicast.links), self._core.counters.received, error, self._is_deaf, self.is_port_taken
+        )
 
     @property
     def is_port_taken(self) -> bool:
         """Return whether another program holds the multicast port exclusively."""
-        error = self._multicast.last_error
-        return error is not None and error.errno == errno.EADDRINUSE
+        return self._multicast.is_port_taken
 
     @property
     def is_forbidden(self) -> bool:
