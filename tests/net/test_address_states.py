@@ -1,4 +1,4 @@
-"""What Linux and macOS say about IPv6 addresses; `tests/lab/test_deprecated_addresses.py` asks the real Linux."""
+"""What Linux and macOS say about IPv6 addresses. The real Linux is asked in `tests/lab`."""
 
 import errno
 import sys
