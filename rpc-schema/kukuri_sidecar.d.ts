@@ -1483,6 +1483,7 @@ export interface HealthGetResult {
   peers: PeerHealth;
   topics: TopicHealth;
   messages: MessageHealth;
+  knocks: KnockHealth;
 }
 
 /** A message from the topic's history. Its signature has been verified. */
@@ -1600,6 +1601,14 @@ export interface JoinRequest {
   invitation_id: string;
   /** When the applicant says that it asked or last changed its greeting, in Unix ms. Nobody checks this, so it can be any date from 1970 to the year 10889. */
   claimed_at_ms: number;
+}
+
+/** Knocks are sealed notes in the DHT, by which devices meet when one of them lacks a relay. */
+export interface KnockHealth {
+  /** The box in which others knock. `unused`: this node has no DHT, or neither a group nor a named peer to wait for. `spoiled`: somebody has frozen or overwritten it, so devices without a relay may not meet this one. */
+  box: "ok" | "spoiled" | "unused";
+  /** Number of absent peers at which this node knocks. */
+  knocking_at: number;
 }
 
 /** Events were dropped because the application read too slowly. `seq` identifies the first of them. If `topic_id` is null, the application may have missed state changes. Resynchronise with `health.get`, `peer.list` and `topic.list`. */

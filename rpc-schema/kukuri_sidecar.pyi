@@ -1371,6 +1371,7 @@ class HealthGetResult(TypedDict, total=False):
     peers: Required[PeerHealth]
     topics: Required[TopicHealth]
     messages: Required[MessageHealth]
+    knocks: Required[KnockHealth]
 
 class HistoryMessage(TypedDict, total=False):
     """A message from the topic's history. Its signature has been verified."""
@@ -1480,6 +1481,13 @@ class JoinRequest(TypedDict, total=False):
     """The invitation by which it asks."""
     claimed_at_ms: Required[int]
     """When the applicant says that it asked or last changed its greeting, in Unix ms. Nobody checks this, so it can be any date from 1970 to the year 10889."""
+
+class KnockHealth(TypedDict, total=False):
+    """Knocks are sealed notes in the DHT, by which devices meet when one of them lacks a relay."""
+    box: Required[Literal["ok", "spoiled", "unused"]]
+    """The box in which others knock. `unused`: this node has no DHT, or neither a group nor a named peer to wait for. `spoiled`: somebody has frozen or overwritten it, so devices without a relay may not meet this one."""
+    knocking_at: Required[int]
+    """Number of absent peers at which this node knocks."""
 
 class LaggedEvent(EventHeader, total=False):
     """Events were dropped because the application read too slowly. `seq` identifies the first of them. If `topic_id` is null, the application may have missed state changes. Resynchronise with `health.get`, `peer.list` and `topic.list`."""

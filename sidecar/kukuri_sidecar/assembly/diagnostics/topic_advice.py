@@ -119,7 +119,7 @@ TEXTS = {  # code: (message, remedy)
         "before 0.12.0. Without a relay on both sides, some routers still keep the two apart.",
     ),
     "box_spoiled": (
-        "Somebody has frozen or overwritten {whose} box in the DHT, so the two may meet only through a relay.",
+        "Somebody has frozen or overwritten {whose} box in the DHT, so meeting may need a relay.",
         "Use a network in which a relay of `relay.urls` answers, or join by a new invitation while both are "
         "online. The box recovers two hours after its last write.",
     ),

@@ -1,4 +1,4 @@
-"""Reads and writes the boxes of knocks in the DHT. A poll of our own asks one node for each address family."""
+"""Reads and writes the boxes of knocks in the DHT. A poll asks one node for each address family."""
 
 from __future__ import annotations
 

@@ -34,12 +34,12 @@ from kukuri_sidecar.wire.knock import Knock
 
 NUDGE_S = 600.0  # Ours: our router must still be open when the sender has read our answer.
 READS_BOX = (
-    "this node polls its box of knocks in the DHT, which whoever knows its id can find and overwrite, but not "
-    "read; the DHT nodes that store the box see our IP address, and those of the devices that write to it"
+    "this node polls its box of knocks in the DHT, which whoever knows its id can find and overwrite, but "
+    "not read; the DHT nodes that store the box see our IP address, and those of the devices that write to it"
 )
 KNOCKS = (
-    "this node has left its addresses, sealed, in the boxes of {count} absent peers; the DHT nodes that store "
-    "such a box see our IP address, and that we seek its owner"
+    "this node has left its addresses, sealed, in the boxes of {count} absent peers; the DHT nodes that "
+    "store such a box see our IP address, and that we seek its owner"
 )
 _NEW_PLACE = (
     NetworkChange.MOVED | NetworkChange.READDRESSED | NetworkChange.UDP_RETURNED | NetworkChange.DHT_RESTARTED
@@ -123,8 +123,10 @@ class Knocks(Service):
     def health(self) -> KnockHealth:
         """Return the state of our box, and how many peers we knock at."""
         is_spoiled = self._box.is_spoiled(anyio.current_time())
-        box = "unused" if not self._reads_box() else "spoiled" if is_spoiled else "ok"
-        return KnockHealth(box, len(self.knocked_at()))
+        return KnockHealth(
+            box="unused" if not self._reads_box() else "spoiled" if is_spoiled else "ok",
+            knocking_at=len(self.knocked_at()),
+        )
 
     def knocked_at(self) -> list[EndpointId]:
         """Return the absent peers at which we go on knocking."""
