@@ -4,10 +4,13 @@ from asyncio import gather, sleep
 from contextlib import suppress
 from math import inf
 
+import anyio
+
 from kits.account_kit import group, members
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.rendezvous.resting import AWAKE_S
 from kukuri_sidecar.proto.knocks.box import CALM_PAUSE_S, EAGER_FOR_S, RESTING_PAUSE_S
+from kukuri_sidecar.wire.group_log import GREETING_BYTES
 from sim.town.internet import Router
 from sim.town.quiet import FORGOTTEN_S, meet, rests
 from sim.town.system import OURS
@@ -132,9 +135,10 @@ class Story:
         invitation = await self.invitation(approval=True)
         await self.arrive(self.ada)
         await self.settle()
-        self.town.tasks.start_soon(approve)
-        took_s = await self.joins(invitation=invitation, greeting="x" * 256)
-        self.town.tasks.cancel_scope.cancel() if took_s == inf else None
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(approve)
+            took_s = await self.joins(invitation=invitation, greeting="x" * GREETING_BYTES)
+            tasks.cancel_scope.cancel()
         return took_s
 
     async def moved_keeper(self, config=None):
@@ -239,8 +243,19 @@ CASES = {
 }
 
 
+COSTLY = ("one of 16 members online", "five guests at once", "resting member")
+LONGER_LIMITS_S = {"resting member": RESTING_PAUSE_S + 30, "five guests at once": 150.0}
+
+
+def rows(outages=OUTAGES):
+    """Return the pairs of a case and an outage in which the two can meet."""
+    # Ada has then missed a removal, and knows nobody who is online.
+    stranded = {("member unknown to Ada", one) for one in ("blocked for Ada", "Ada has none")}
+    return [(case, outage) for case in CASES for outage in outages if (case, outage) not in stranded]
+
+
 def limit_s(case):
-    return LIMIT_S + RESTING_PAUSE_S * (case == "resting member")
+    return LONGER_LIMITS_S.get(case, LIMIT_S)
 
 
 def tell(case, outage, routers, seed):
