@@ -1732,6 +1732,10 @@ export interface Member {
   endpoint_id: string;
   /** The `presence.state` that the member has published. */
   state: Record<string, unknown>;
+  /** true: this node has a connection to the member. false: it is reached through other members, which is normal in a larger topic, or it has just gone. */
+  connected: boolean;
+  /** As in `peer.list`: `direct`, through a `relay`, or null if it is not connected. */
+  path: "direct" | "relay" | null;
   /** The person whose device that is; null outside groups. */
   person: string | null;
 }
@@ -1976,6 +1980,8 @@ export interface PeerFoundEvent {
   endpoint_id: string | null;
   /** The source that found it; `rendezvous`: the search for members of a topic. */
   source: "dht" | "dns" | "local" | "pkarr" | "provider" | "rendezvous";
+  /** Where it was found, also in the search for members of a topic; as in `peer.list`. */
+  found_by: "dht" | "dns" | "knock" | "local" | "pkarr" | "provider";
   /** Addresses at which it may be dialled, as `host:port`. */
   addresses: Array<string>;
   /** URLs of the relays through which it may be dialled. */
@@ -2004,7 +2010,9 @@ export interface PeerInfo {
   endpoint_id: string;
   /** `connected`: a live connection with a verified identity. `connecting`: being dialled. `disconnected`: known, but not connected. `blocked`: refused, by `peer.set` or by a ban. */
   state: "blocked" | "connected" | "connecting" | "disconnected";
-  /** How this node learnt of the peer: `bootstrap` (configuration or `topic.join`), `ticket` (`peer.connect`), `inbound` (it connected to this node), `gossip` (other members of a topic), `rendezvous` (search for members of a topic), or the discovery source `dns`, `dht`, `pkarr`, `local` or `provider`. */
+  /** How this node has found the peer since its start, earliest first. `dht`, `pkarr`, `dns`, `local` (the local network) or `provider`: listed there, under a topic or under its id. `knock`: by a sealed note in the DHT. `remembered`: saved by an earlier run. `invitation`: named by an invitation, or by the account for one of its groups. `bootstrap`: named by the configuration or by the `bootstrap` of a join. `ticket`: named by another call, such as `peer.connect`, or by a file's ticket. `gossip`: named by another member. `inbound`: it called this node. The last two count only while the peer is not connected. Empty: only its id is known. */
+  found_by: Array<"bootstrap" | "dht" | "dns" | "gossip" | "inbound" | "invitation" | "knock" | "local" | "pkarr" | "provider" | "remembered" | "ticket">;
+  /** Coarser than `found_by`: `bootstrap` (configuration, `topic.join` or the profile), `ticket` (`peer.connect`), `inbound` (it connected to this node), `gossip` (other members of a topic), `rendezvous` (search for members of a topic), or the discovery source `dns`, `dht`, `pkarr`, `local` or `provider`. */
   origins: Array<"bootstrap" | "dht" | "dns" | "gossip" | "inbound" | "local" | "pkarr" | "provider" | "rendezvous" | "ticket">;
   /** `direct`: packets go straight to the peer. `relay`: they go through a relay. null: not connected. */
   path: "direct" | "relay" | null;
@@ -3427,7 +3435,7 @@ export interface TopicMarkedEvent {
   topic_id: string;
 }
 
-/** The list of `topic.members` has changed. Only topics joined with `presence` have this event. */
+/** The list of `topic.members` has changed. Only topics joined with `presence` have this event. A change of only `connected` or `path` is reported by `topic.member_path`. */
 export interface TopicMemberEvent {
   type: "topic.member";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -3438,8 +3446,25 @@ export interface TopicMemberEvent {
   change: "changed" | "joined" | "left" | "timed_out";
   /** The latest `presence.state` that the member has published. */
   state: Record<string, unknown>;
+  /** true: this node has a connection to the member. false: it is reached through other members, which is normal in a larger topic, or it has just gone. */
+  connected: boolean;
+  /** As in `peer.list`: `direct`, through a `relay`, or null if it is not connected. */
+  path: "direct" | "relay" | null;
   /** The person whose device that is; null outside groups. */
   person: string | null;
+}
+
+/** `connected` or `path` of a member in `topic.members` has changed. When this node pauses or leaves the topic, or is put out of it, each member is reported as not connected. */
+export interface TopicMemberPathEvent {
+  type: "topic.member_path";
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** The member. */
+  endpoint_id: string;
+  /** true: this node has a connection to the member. false: it is reached through other members, which is normal in a larger topic, or it has just gone. */
+  connected: boolean;
+  /** As in `peer.list`: `direct`, through a `relay`, or null if it is not connected. */
+  path: "direct" | "relay" | null;
 }
 
 /** Params of `topic.members`. */
@@ -3821,7 +3846,7 @@ export interface UnsentFileInfo {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicRefusedEvent | TopicCaughtUpEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupInvitationsChangedEvent | GroupLateEvent | GroupDoubtEvent | GroupJoinRequestEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMemberPathEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicRefusedEvent | TopicCaughtUpEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupInvitationsChangedEvent | GroupLateEvent | GroupDoubtEvent | GroupJoinRequestEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {
@@ -3967,7 +3992,7 @@ export interface Methods {
   "topic.publish": { params: TopicPublishParams; result: TopicPublishResult };
   /** List the joined and paused topics. Unknown ids in `topic_ids` are ignored. */
   "topic.list": { params: TopicListParams; result: TopicListResult };
-  /** List who else is in a topic, not only the neighbours. `topic.member` events report the changes. */
+  /** List who else is in a topic, not only the neighbours, and how each is connected to this node. */
   "topic.members": { params: TopicMembersParams; result: TopicMembersResult };
   /** Read the stored messages of a joined or paused topic, including those that this node sent. */
   "topic.history": { params: TopicHistoryParams; result: TopicHistoryResult };

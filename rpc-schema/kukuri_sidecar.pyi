@@ -1600,6 +1600,10 @@ class Member(TypedDict, total=False):
     """Its endpoint id, proven by a signature."""
     state: Required[dict[str, Any]]
     """The `presence.state` that the member has published."""
+    connected: Required[bool]
+    """true: this node has a connection to the member. false: it is reached through other members, which is normal in a larger topic, or it has just gone."""
+    path: Required[Literal["direct", "relay"] | None]
+    """As in `peer.list`: `direct`, through a `relay`, or null if it is not connected."""
     person: Required[str | None]
     """The person whose device that is; null outside groups."""
 
@@ -1826,6 +1830,8 @@ class PeerFoundEvent(EventHeader, total=False):
     """Endpoint id of the peer; null if only its address is known, as its id is learnt when it is dialled."""
     source: Required[Literal["dht", "dns", "local", "pkarr", "provider", "rendezvous"]]
     """The source that found it; `rendezvous`: the search for members of a topic."""
+    found_by: Required[Literal["dht", "dns", "knock", "local", "pkarr", "provider"]]
+    """Where it was found, also in the search for members of a topic; as in `peer.list`."""
     addresses: Required[list[str]]
     """Addresses at which it may be dialled, as `host:port`."""
     relay_urls: Required[list[str]]
@@ -1852,8 +1858,10 @@ class PeerInfo(TypedDict, total=False):
     """Endpoint id of the peer."""
     state: Required[Literal["blocked", "connected", "connecting", "disconnected"]]
     """`connected`: a live connection with a verified identity. `connecting`: being dialled. `disconnected`: known, but not connected. `blocked`: refused, by `peer.set` or by a ban."""
+    found_by: Required[list[Literal["bootstrap", "dht", "dns", "gossip", "inbound", "invitation", "knock", "local", "pkarr", "provider", "remembered", "ticket"]]]
+    """How this node has found the peer since its start, earliest first. `dht`, `pkarr`, `dns`, `local` (the local network) or `provider`: listed there, under a topic or under its id. `knock`: by a sealed note in the DHT. `remembered`: saved by an earlier run. `invitation`: named by an invitation, or by the account for one of its groups. `bootstrap`: named by the configuration or by the `bootstrap` of a join. `ticket`: named by another call, such as `peer.connect`, or by a file's ticket. `gossip`: named by another member. `inbound`: it called this node. The last two count only while the peer is not connected. Empty: only its id is known."""
     origins: Required[list[Literal["bootstrap", "dht", "dns", "gossip", "inbound", "local", "pkarr", "provider", "rendezvous", "ticket"]]]
-    """How this node learnt of the peer: `bootstrap` (configuration or `topic.join`), `ticket` (`peer.connect`), `inbound` (it connected to this node), `gossip` (other members of a topic), `rendezvous` (search for members of a topic), or the discovery source `dns`, `dht`, `pkarr`, `local` or `provider`."""
+    """Coarser than `found_by`: `bootstrap` (configuration, `topic.join` or the profile), `ticket` (`peer.connect`), `inbound` (it connected to this node), `gossip` (other members of a topic), `rendezvous` (search for members of a topic), or the discovery source `dns`, `dht`, `pkarr`, `local` or `provider`."""
     path: Required[Literal["direct", "relay"] | None]
     """`direct`: packets go straight to the peer. `relay`: they go through a relay. null: not connected."""
     relay_reason: Required[Literal["peer_declines", "stranger"] | None]
@@ -3179,7 +3187,7 @@ class TopicMarkedEvent(EventHeader, total=False):
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
 
 class TopicMemberEvent(EventHeader, total=False):
-    """The list of `topic.members` has changed. Only topics joined with `presence` have this event."""
+    """The list of `topic.members` has changed. Only topics joined with `presence` have this event. A change of only `connected` or `path` is reported by `topic.member_path`."""
     type: Required[Literal["topic.member"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -3189,8 +3197,24 @@ class TopicMemberEvent(EventHeader, total=False):
     """`joined`: it has come, or was there when this node came. `changed`: it has another state. `left`: it has said so. `timed_out`: it has crashed or is cut off."""
     state: Required[dict[str, Any]]
     """The latest `presence.state` that the member has published."""
+    connected: Required[bool]
+    """true: this node has a connection to the member. false: it is reached through other members, which is normal in a larger topic, or it has just gone."""
+    path: Required[Literal["direct", "relay"] | None]
+    """As in `peer.list`: `direct`, through a `relay`, or null if it is not connected."""
     person: Required[str | None]
     """The person whose device that is; null outside groups."""
+
+class TopicMemberPathEvent(EventHeader, total=False):
+    """`connected` or `path` of a member in `topic.members` has changed. When this node pauses or leaves the topic, or is put out of it, each member is reported as not connected."""
+    type: Required[Literal["topic.member_path"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    endpoint_id: Required[str]
+    """The member."""
+    connected: Required[bool]
+    """true: this node has a connection to the member. false: it is reached through other members, which is normal in a larger topic, or it has just gone."""
+    path: Required[Literal["direct", "relay"] | None]
+    """As in `peer.list`: `direct`, through a `relay`, or null if it is not connected."""
 
 class TopicMembersParams(TypedDict, total=False):
     """Params of `topic.members`."""
@@ -3542,7 +3566,7 @@ class UnsentFileInfo(TypedDict, total=False):
     state: Required[Literal["alone", "no_room", "sending", "stalled", "unopened", "waiting"]]
     """`sending`: a peer is downloading it. `waiting`: it waits for its turn or its receipt. The others say why it is stuck. `alone`: nobody who may hold it is connected. `no_room`: it exceeds the neighbours' limits or disks. `unopened`: the neighbours take no spare copies, so one must open it. `stalled`: they have not answered, lack its message, or have failed to download it."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicRefusedEvent, TopicCaughtUpEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupInvitationsChangedEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMemberPathEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicRefusedEvent, TopicCaughtUpEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupInvitationsChangedEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload
@@ -3699,7 +3723,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["topic.members"], /, *, timeout_s: float = ..., **params: Unpack[TopicMembersParams]
     ) -> TopicMembersResult:
-        """List who else is in a topic, not only the neighbours. `topic.member` events report the changes."""
+        """List who else is in a topic, not only the neighbours, and how each is connected to this node."""
     @overload
     def __call__(
         self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]
@@ -4201,7 +4225,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["topic.members"], /, *, timeout_s: float = ..., **params: Unpack[TopicMembersParams]
     ) -> TopicMembersResult:
-        """List who else is in a topic, not only the neighbours. `topic.member` events report the changes."""
+        """List who else is in a topic, not only the neighbours, and how each is connected to this node."""
     @overload
     async def __call__(
         self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]

@@ -95,6 +95,10 @@ export interface RoomMember {
   id: string;
   state: MemberState;
   own: boolean;
+  /** This node has a connection to the member; others are reached through members. False for this node itself, and while the sidecar restarts. */
+  connected: boolean;
+  /** The path of that connection, as in `peer.list`. */
+  path: "direct" | "relay" | null;
   /** Only in a group: the person whose device this is. */
   person?: string;
 }

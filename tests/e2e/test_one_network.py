@@ -41,6 +41,21 @@ async def test_one_dht_server_on_a_lan_is_healthy():
             assert (health["components"]["dht"]["state"], health["overall"]) == ("ok", "ok")
 
 
+async def test_members_on_one_network_are_found_by_local():
+    config = only_dht([]) | {"enable_dht": False, "enable_local": True}
+    with lab(network="192.168") as net:
+        async with (
+            node(prefix=net.host().prefix, config=config) as ada,
+            node(prefix=net.host().prefix, config=config) as ben,
+        ):
+            await ada.join(topic := new_topic())
+            await ben.join(topic)
+            await are_neighbors(topic, ada, ben)
+            await ben.wait("discovery.peer_found", endpoint_id=ada.endpoint_id, found_by="local")
+            rows = [(await one.call("peer.list"))["peers"][0] for one in (ada, ben)]
+            assert {way for row in rows for way in row["found_by"]} - {"inbound"} == {"local"}
+
+
 async def test_two_behind_one_router_meet_by_local_discovery():
     with lab(network=NETWORK) as net, dht_nodes(net, 10, 10) as bootstrap:
         home = net.host(nat="home")

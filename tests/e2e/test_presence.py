@@ -29,6 +29,18 @@ def changes(host, member):
     return [event["change"] for event in events if event["endpoint_id"] == member.endpoint_id]
 
 
+async def test_a_member_is_connected_until_this_node_pauses():
+    topic = new_topic()
+    async with nodes(2) as (ada, ben):
+        await ada.join(topic, **named("Ada"))
+        await ben.join(topic, ada.address, **named("Ben"))
+        await ada.wait("topic.member", change="joined", connected=True, path="direct")
+        (member,) = (await ada.call("topic.members", topic_id=topic))["members"]
+        assert (member["connected"], member["path"]) == (True, "direct")
+        await ada.call("topic.leave", topic_id=topic, forget=False)
+        await ada.wait("topic.member_path", endpoint_id=ben.endpoint_id, connected=False, path=None)
+
+
 @pytest.mark.long
 async def test_all_see_all_come_change_leave_and_crash():
     topic = new_topic()

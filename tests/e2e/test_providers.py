@@ -40,6 +40,20 @@ async def test_one_answers_and_one_hangs() -> None:
         row = await peer_info(one, other.endpoint_id)
         assert row is not None
         assert "provider" in row["origins"]
+        assert row["found_by"] == ["ticket", "provider"]
+
+
+async def test_a_member_that_a_provider_names_is_found_by_it() -> None:
+    async with nodes(2, config=CONFIG) as (one, other):
+        await one.call("provider.register", name="knows", kinds=["rendezvous"])
+        await other.join(topic := new_topic())
+        await one.join(topic)
+        question = await asked(one, "knows", "rendezvous")
+        await one.call("provider.respond", request_id=question["request_id"], items=[other.address])
+        found = await one.wait("discovery.peer_found", topic_id=topic)
+        assert (found["source"], found["found_by"]) == ("rendezvous", "provider")
+        await one.wait("topic.neighbor_up", topic_id=topic)
+        assert [row["found_by"] for row in (await one.call("peer.list"))["peers"]] == [["provider"]]
 
 
 async def test_a_search_by_name_is_timed() -> None:

@@ -35,6 +35,8 @@ async def test_an_id_is_enough_with_one_source_alone(place: RecordServer, source
         assert peer["address"] == they.info["bound"][0]
         (row,) = (await we.call("peer.list", endpoint_id=they.endpoint_id))["peers"]
         assert source in row["origins"]
+        assert row["found_by"] == ["ticket", source]
+        await we.wait("discovery.peer_found", endpoint_id=they.endpoint_id, found_by=source)
 
 
 @pytest.mark.long

@@ -39,7 +39,7 @@ def test_a_newcomer_is_let_in_everything_names_its_person_and_it_is_removed(opti
         assert (first.data, first.person) == ("before", ada.person)
         assert when(ben, "members", lambda members: len(members) == 2) == [
             Member(two.id, {}, True, ben.person),
-            Member(one.id, {"name": "Ada"}, False, ada.person),
+            Member(one.id, {"name": "Ada"}, False, ada.person, connected=True, path="direct"),
         ]
         written, retracted = heard(ada, "state"), heard(ben, "retracted")
         ben.state.set(ben.state.mine + "name", "Ben")

@@ -75,7 +75,7 @@ test("messages stand by time, the oldest go", () => {
 
 test("members and neighbours without presence are here, each once and with a name", () => {
   const world = emptyWorld();
-  world.members[TOPIC] = ["near", "far"].map((id) => ({ id, state: { name: ` ${id}\n` }, own: false }));
+  world.members[TOPIC] = ["near", "far"].map((id) => ({ id, state: { name: ` ${id}\n` }, own: false, connected: false, path: null }));
   assert.deepEqual(othersIn(world, { topic_id: TOPIC, neighbors: ["plain", "near"] } as TopicInfo), ["plain", "near", "far"]);
   assert.equal(claimedNames(world).get("far"), "far");
 });

@@ -54,7 +54,7 @@ export const CALLS = {
       call("node.info"),
       call("health.get"),
       call("metrics.get"),
-      list(call, "peer.list", "peers", (peer) => pick(peer, "endpoint_id state origins path address rtt_ms last_error")),
+      list(call, "peer.list", "peers", (peer) => pick(peer, "endpoint_id state found_by path address rtt_ms last_error")),
       list(call, "topic.list", "topics", shownRoom),
     ]);
     const ways = ["dht", "dns", "pkarr", "local", "relay", "udp"].map((way) => ({
@@ -69,7 +69,7 @@ export const CALLS = {
   async people({ call, inRoom, node, query }) {
     const [topic] = (await call("topic.list", { topic_ids: [query.room] })).topics;
     const self = topic?.presence ? [pick({ endpoint_id: node.id, ...topic.presence }, "endpoint_id state")] : [];
-    const present = topic?.presence ? await list(inRoom, "topic.members", "members", (member) => pick(member, "endpoint_id person state")) : { rows: [] };
+    const present = topic?.presence ? await list(inRoom, "topic.members", "members", (member) => pick(member, "endpoint_id person state path")) : { rows: [] };
     const group = topic?.standing ? await inRoom("group.members") : {};
     const { people = [] } = group;
     const nameAt = async (/** @type {string} */ key) => {

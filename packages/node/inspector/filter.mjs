@@ -9,7 +9,7 @@ const HIDDEN = "[hidden]";
 const SECRET_NAME = /pass(word|phrase)|secret(?!ar(y|ies|iat))|recovery|token|invitation|key_?hex|(private|api)[-_]?key/i;
 const IDS = new Set(["topic_id", "endpoint_id", "message_id", "author", "person", "hash"]);
 const EVENT_FIELDS = `type ts_ms topic_id endpoint_id author hash kind name state change changes changed standing role reason
-  source sink ok error last_error detail path rtt_ms addresses relay_url online overall working_offline neighbors own late
+  source found_by connected sink ok error last_error detail path rtt_ms addresses relay_url online overall working_offline neighbors own late
   missed count first_seq last_seq acked_by complete full fetched expected task bytes size code message remedy status version`;
 
 /**

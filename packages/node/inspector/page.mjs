@@ -9,7 +9,7 @@ const SHOWN_EVENTS = 200;
 /** @type {Record<string, string>} */
 const WAYS = { dht: "DHT", dns: "DNS", pkarr: "pkarr relays", local: "Local network", relay: "Relay", udp: "UDP" };
 /** @type {Record<string, string>} */
-const ORIGINS = { ...WAYS, bootstrap: "invitation or given address", ticket: "ticket", inbound: "it called us", gossip: "another member", rendezvous: "search for the room" };
+const FOUND_BY = { ...WAYS, bootstrap: "given address", inbound: "it called us", gossip: "another member" };
 
 const $ = (/** @type {string} */ id) => /** @type {any} */ (document.getElementById(id));
 const [choosingProfile, choosingRoom] = [renewing(), renewing()];
@@ -97,7 +97,7 @@ function drawOverview(overview, samples) {
     state(one.state),
     one.path === "relay" ? "relayed" : code(one.address ?? one.last_error ?? ""),
     one.rtt_ms === undefined ? "" : `${one.rtt_ms} ms`,
-    one.origins.map((/** @type {string} */ origin) => ORIGINS[origin] ?? origin).join(", "),
+    one.found_by.map((/** @type {string} */ way) => FOUND_BY[way] ?? way).join(", "),
   ]);
   put($("peers"), table(["Peer", "State", "Path", "Round trip", "Found by"], lines, "No peer is known yet."), cut(peers));
   const ways = overview.ways.map((/** @type {Row} */ one) => [WAYS[one.way], state(one.state), one.queries, [one.detail, one.last_error].filter(Boolean).join(": ")]);

@@ -101,11 +101,12 @@ const TABS = {
     async function work() {
       const found = await ask("people", {}, signal);
       const present = new Map(found.rows.map((/** @type {Row} */ one) => [one.endpoint_id, one.state]));
+      const paths = new Map(found.rows.map((/** @type {Row} */ one) => [one.endpoint_id, one.path]));
       const roles = new Map(found.people.flatMap((/** @type {Row} */ one) => one.devices.map((/** @type {string} */ id) => [id, one.read_only ? `${one.role}, read-only` : one.role])));
       const lines = [...new Set([...roles.keys(), ...present.keys()])].map((id) => {
-        return [nameOf(id), code(id.slice(0, 8)), roles.get(id), state(present.has(id) ? "online" : "away"), code(JSON.stringify(present.get(id)) ?? "")];
+        return [nameOf(id), code(id.slice(0, 8)), roles.get(id), state(present.has(id) ? "online" : "away"), code(JSON.stringify(present.get(id)) ?? ""), paths.get(id)];
       });
-      put(list, table(["Name", "Device", "Role", "State", "Presence"], lines, "This room has no presence, so it does not know its people."), cut(found), ...moderation(found));
+      put(list, table(["Name", "Device", "Role", "State", "Presence", "Path"], lines, "This room has no presence, so it does not know its people."), cut(found), ...moderation(found));
     }
     void poll(signal, work, failIn(list));
     return [list];

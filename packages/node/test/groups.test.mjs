@@ -62,7 +62,7 @@ test("a newcomer is let in, everything names its person, and an admin removes it
   const { value: first } = await ben.messages({ past: true }).next();
   assert.deepEqual([first.data, first.person], ["before", ada.person]);
   const members = await when(ben, "members", ({ length }) => length === 2);
-  assert.deepEqual(members[1], { id: one.id, state: { name: "Ada" }, own: false, person: ada.person });
+  assert.deepEqual(members[1], { id: one.id, state: { name: "Ada" }, own: false, connected: true, path: "direct", person: ada.person });
   assert.equal(members[0].person, ben.person);
 
   const written = when(ada, "state");
@@ -149,7 +149,7 @@ test("only leave ends a group", LIMIT, async (t) => {
 
   const plain = await node.join("lobby");
   await plain.admitted();
-  assert.deepEqual([plain.standing, plain.people, plain.members], [null, [], [{ id: node.id, state: {}, own: true }]]);
+  assert.deepEqual([plain.standing, plain.people, plain.members], [null, [], [{ id: node.id, state: {}, own: true, connected: false, path: null }]]);
   await assert.rejects(plain.invite({ uses: 2 }), { kind: "mode_mismatch" });
 });
 

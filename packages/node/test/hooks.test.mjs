@@ -311,3 +311,19 @@ test("the guide's components work in React, Svelte and Vue", async (t) => {
   await room.share(new File(["x"], "rose.png"));
   await eventually(() => chat.querySelector("img[src^=blob]")?.alt, "rose.png");
 });
+
+test("useMembers shows a member's path, but none while the sidecar restarts or the topic is paused", async (t) => {
+  const ada = await group(t);
+  const ben = await benNode.join(await ada.invite());
+  t.after(() => ben.leave({ discard: true }));
+  const pathsOf = (members) => members.map(({ connected, path }) => `${connected} ${path}`).join();
+  const [members, seen] = [mount(t, useMembers, ada), []];
+  await eventually(() => pathsOf(members.now.data), "false null,true direct");
+  ada.on("members", (list) => seen.push(pathsOf(list)));
+  killSidecar(adaNode.sidecar.pid);
+  await eventually(() => seen.find((one) => one !== "false null,true direct"), "false null,false null");
+  await eventually(() => [seen.at(-1), pathsOf(members.now.data)], ["false null,true direct", "false null,true direct"]);
+  await adaNode.call("topic.leave", { topic_id: ada.id, forget: false });
+  await eventually(() => pathsOf(members.now.data), "false null,false null");
+  await adaNode.call("topic.join", { topic_id: ada.id, access: "private" });
+});

@@ -136,6 +136,8 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         book.prove(peer.id, peer.place, peer.seen_ms)
     for hint in hints:
         hint.restore(book)
+    for known in book.known():
+        book.note_found(known, "remembered")
     kept = [peer.id for peer in peers if peer.is_kept] + [hint.id for hint in hints if hint.is_kept]
     freshness.restore((record.id, record.timestamp_us) for record in records)
     return StartupState(

@@ -119,6 +119,10 @@ class PeerFoundEvent(Event, tag="discovery.peer_found"):
         Literal["rendezvous", "dht", "dns", "local", "pkarr", "provider"],
         Meta(description="The source that found it; `rendezvous`: the search for members of a topic."),
     ]
+    found_by: Annotated[
+        Literal["dht", "pkarr", "dns", "local", "provider", "knock"],
+        Meta(description="Where it was found, also in the search for members of a topic; as in `peer.list`."),
+    ]
     addresses: Annotated[list[str], Meta(description="Addresses at which it may be dialled, as `host:port`.")]
     relay_urls: Annotated[list[str], Meta(description="URLs of the relays through which it may be dialled.")]
     topic_id: Annotated[

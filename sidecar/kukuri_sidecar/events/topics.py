@@ -8,6 +8,8 @@ from msgspec import UNSET, Meta, UnsetType
 
 from kukuri_sidecar.common_types import (
     EndpointIdHex,
+    MemberConnected,
+    MemberPath,
     MessageIdHex,
     NeighborDownReason,
     PersonOf,
@@ -82,7 +84,10 @@ class NeighborDownEvent(Event, tag="topic.neighbor_down"):
 
 
 class TopicMemberEvent(Event, tag="topic.member"):
-    """The list of `topic.members` has changed. Only topics joined with `presence` have this event."""
+    """The list of `topic.members` has changed. Only topics joined with `presence` have this event.
+
+    A change of only `connected` or `path` is reported by `topic.member_path`.
+    """
 
     topic_id: TopicIdHex
     endpoint_id: Annotated[EndpointIdHex, Meta(description="The member, proven by a signature.")]
@@ -96,7 +101,21 @@ class TopicMemberEvent(Event, tag="topic.member"):
     state: Annotated[
         dict[str, Any], Meta(description="The latest `presence.state` that the member has published.")
     ]
+    connected: MemberConnected
+    path: MemberPath
     person: PersonOf
+
+
+class TopicMemberPathEvent(Event, tag="topic.member_path"):
+    """`connected` or `path` of a member in `topic.members` has changed.
+
+    When this node pauses or leaves the topic, or is put out of it, each member is reported as not connected.
+    """
+
+    topic_id: TopicIdHex
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="The member.")]
+    connected: MemberConnected
+    path: MemberPath
 
 
 class TopicMessageEvent(Event, tag="topic.message"):

@@ -152,7 +152,7 @@ def _peers(peers: list[Json]) -> RenderableType:
             _colored(peer["endpoint_id"]),
             str(peer["address"] or peer["path"]),
             "" if peer["rtt_ms"] is None else f"{peer['rtt_ms']} ms",
-            ", ".join(peer["origins"]),
+            ", ".join(peer["found_by"]),
             str(len(peer["topics"])),
             _ago(peer["connected_ms"]),
         )

@@ -136,6 +136,9 @@ class FakePeers:
         self.learnt[hint.endpoint_id] = hint.hosts
         return True
 
+    def note_found(self, endpoint_id: EndpointId, way: str) -> None:
+        pass
+
     def peer_at(self, address: SocketAddr) -> EndpointId | None:
         return self.connected.get(address)
 

@@ -45,7 +45,7 @@ class Member:
         self.service = PkarrRendezvous(
             self.context, self, self.home, is_record_due=lambda: self.is_record_due, has_listed_schemes=bool
         )
-        self.learn = self.want = lambda *_: True
+        self.learn = self.want = self.knows = self.note_found = lambda *_, **__: True
         self.absences = absences()
         self.connection = world.members.get
 

@@ -90,7 +90,9 @@ async def test_whoever_answers_is_handed_to_the_topic() -> None:
         found.offer([PLACE])
         await anyio.sleep(1)
         assert found.topic.members == [PEER]
-        assert found.events == [PeerFoundEvent(None, "rendezvous", [str(PLACE)], [], TOPIC.hex(), None)]
+        assert found.events == [
+            PeerFoundEvent(None, "rendezvous", "dht", [str(PLACE)], [], TOPIC.hex(), None)
+        ]
 
 
 async def look_up(found: Search, addresses: list[SocketAddr], seconds: float, every_s: float = 9.0) -> None:
@@ -265,7 +267,7 @@ async def test_an_id_goes_to_the_topic_once_in_five_minutes() -> None:
         assert one.topic.members == [PEER]
         await one.meet.run(every_second(PEER, seconds=1))
         assert one.topic.members == [PEER, PEER]
-        assert one.events == [PeerFoundEvent(PEER.hex(), "rendezvous", [], [], TOPIC.hex(), None)] * 2
+        assert one.events == [PeerFoundEvent(PEER.hex(), "rendezvous", "dht", [], [], TOPIC.hex(), None)] * 2
         assert one.peers.dialled == []
 
 

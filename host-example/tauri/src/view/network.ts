@@ -126,7 +126,7 @@ function peers({ words, world, nameOf, live }: Shell) {
         <td>${peer.state === "connected" ? words.around[peer.path ?? "direct"] : way[peer.state]}
           ${peer.state === "blocked" ? html`<button class="quiet" @click=${() => live.block(peer.endpoint_id, false)}>${words.around.unblock}</button>` : nothing}</td>
         <td>${peer.rtt_ms == null ? "" : words.around.ms(peer.rtt_ms)}</td>
-        <td>${peer.origins.map((origin) => words.network.origin[origin]).join(", ")}</td>
+        <td>${peer.found_by.map((way) => words.network.foundBy[way]).join(", ")}</td>
       </tr>`)}
     </tbody>
   </table>`;

@@ -6,7 +6,7 @@ import json
 from base64 import b64decode
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, Generic, Literal, NoReturn, TypeVar
 
 from kukuri_client.rooms.json_faults import require_json
 from kukuri_client.session import Json
@@ -76,6 +76,10 @@ class Member:
     own: bool
     person: str | None = None
     """Whose device this is, in a group."""
+    connected: bool = False
+    """This node has a connection to the member. False for this node, and while the sidecar restarts."""
+    path: Literal["direct", "relay"] | None = None
+    """The path of that connection, as in ``peer.list``."""
 
 
 @dataclass(frozen=True)

@@ -192,9 +192,11 @@ def _network(host: str) -> str:
 
 def found_event(discovered: Discovered, request_id: str | int | None = None) -> PeerFoundEvent:
     """Build the event for a lookup result. ``request_id`` names the RPC request behind the lookup, if any."""
+    source = cast("Source", discovered.provenance)
     return PeerFoundEvent(
         endpoint_id=discovered.endpoint_id.hex(),
-        source=cast("Source", discovered.provenance),
+        source=source,
+        found_by=source,
         addresses=[str(address) for address in discovered.addresses],
         relay_urls=list(discovered.relay_urls),
         topic_id=None,

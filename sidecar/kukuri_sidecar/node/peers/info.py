@@ -7,7 +7,7 @@ from typing import Literal
 import anyio
 from msgspec import Struct
 
-from kukuri_sidecar.common_types import RelayReason
+from kukuri_sidecar.common_types import FoundBy, RelayReason
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.peers.records import PeerRecord
@@ -43,6 +43,7 @@ class PeerStatus(Struct, frozen=True):
     standing: Standing
     banned_until_ms: int | None
     relay_reason: RelayReason | None = None
+    found_by: tuple[FoundBy, ...] = ()
 
 
 def describe(
@@ -51,6 +52,7 @@ def describe(
     standing: Standing,
     *,
     origins: tuple[str, ...],
+    found_by: tuple[FoundBy, ...],
     topics: tuple[TopicId, ...],
     instants: Instants,
     relay_reason: RelayReason | None,
@@ -73,6 +75,7 @@ def describe(
         endpoint_id=endpoint_id,
         state=state,
         origins=origins,
+        found_by=found_by,
         path=connection.path if connection else None,
         address=connection.address if connection else None,
         rtt_ms=rtt_ms(connection) if connection else None,

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from functools import partial
-from typing import Protocol, TypeAlias
+from typing import Literal, Protocol, TypeAlias
 
 import anyio
 
@@ -118,6 +118,7 @@ class CandidateDialer:
         candidates: AsyncIterator[Candidate],
         counters: RendezvousCounters | None = None,
         stopwatch: Stopwatch | None = None,
+        found_by: Literal["dht", "provider"] = "dht",
     ) -> None:
         """Report the endpoint ids of possible topic members, so that gossip can send them a Join.
 
@@ -130,15 +131,19 @@ class CandidateDialer:
             async for candidate in candidates:
                 if stopwatch and not stopwatch.is_stopped:
                     self._time(candidate, stopwatch)
+                known = candidate if isinstance(candidate, EndpointId) else self._peers.peer_at(candidate)
+                if known and self._peers.knows(known):
+                    self._peers.note_found(known, found_by)
                 # Whom a full pool would not take is not dialled, but a lonely topic reports what it finds.
                 if not (self._is_isolated() or self._peers.shares.takes(self._topic_id, None)):
                     continue
                 is_first = self._is_worth_a_try(candidate)
                 if is_first:
                     (counters or self._counters).candidates += 1
-                    self._report(candidate)
+                    self._report(candidate, found_by)
                 if isinstance(candidate, EndpointId):
                     if is_first:  # The join that began this search is news, but reading an id again is not.
+                        self._peers.note_found(candidate, found_by)
                         absences.end(candidate, self._began_at)
                         self._meet(candidate)
                     continue
@@ -163,11 +168,12 @@ class CandidateDialer:
         is_first = self._is_isolated() and anyio.current_time() < self._began_at + FIRST_S
         return FIRST_PARALLEL_DIALS if is_first else PARALLEL_DIALS
 
-    def _report(self, candidate: Candidate) -> None:
+    def _report(self, candidate: Candidate, found_by: Literal["dht", "provider"]) -> None:
         self._emit(
             PeerFoundEvent(
                 endpoint_id=candidate.hex() if isinstance(candidate, EndpointId) else None,
                 source="rendezvous",
+                found_by=found_by,
                 addresses=[] if isinstance(candidate, EndpointId) else [str(candidate)],
                 relay_urls=[],
                 topic_id=self._topic_id.hex(),

@@ -90,4 +90,5 @@ def _by_secret(
     context = groups.context
     home = found(secret, context.secret, context.rng, context.wall_ms, is_new=how == "create")
     records = [encode_record(entry.record) for entry in home.log.entries]
-    return Entrance(how, group_request(home.keys, None, None, bootstrap, context.config), records, secret)
+    request = replace(group_request(home.keys, None, None, (), context.config), bootstrap=bootstrap)
+    return Entrance(how, request, records, secret)

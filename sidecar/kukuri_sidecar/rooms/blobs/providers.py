@@ -47,7 +47,7 @@ class Providers:
         self.awaited = [hint.endpoint_id for hint in hints if wanted.wait and not wanted.is_cache]
         if wanted.ticket_peer:
             # In a topic any member may have written the ticket, so its addresses are hearsay.
-            peers.learn(wanted.ticket_peer, "gossip" if wanted.topic_id else "ticket")
+            peers.learn(wanted.ticket_peer, "gossip" if wanted.topic_id else "ticket", found_by="ticket")
             if self.topic and not self.topic.access.has_persons:  # That member can see our address anyway.
                 peers.exposure.welcome(wanted.ticket_peer.endpoint_id)
             place = 0 if wanted.asks == "author first" else len(self._named)

@@ -12,6 +12,8 @@ from kukuri_sidecar.common_types import (
     Cursor,
     EndpointIdHex,
     Limit,
+    MemberConnected,
+    MemberPath,
     Params,
     PersonOf,
     Result,
@@ -60,6 +62,8 @@ class Member(Result):
 
     endpoint_id: Annotated[EndpointIdHex, Meta(description="Its endpoint id, proven by a signature.")]
     state: Annotated[dict[str, Any], Meta(description="The `presence.state` that the member has published.")]
+    connected: MemberConnected
+    path: MemberPath
     person: PersonOf
 
 
@@ -73,10 +77,10 @@ class TopicMembersResult(Result):
 
 @rpc("topic.members", errors=(UnknownTopic, ModeMismatch))
 def topic_members(call: Call, params: TopicMembersParams) -> TopicMembersResult:
-    """List who else is in a topic, not only the neighbours. `topic.member` events report the changes.
+    """List who else is in a topic, not only the neighbours, and how each is connected to this node.
 
-    The call fails with `mode_mismatch` unless the topic was joined with `presence`. A paused topic has no
-    members.
+    The events `topic.member` and `topic.member_path` report the changes. The call fails with `mode_mismatch`
+    unless the topic was joined with `presence`. A paused topic has no members.
     """
     from kukuri_sidecar.node.topics.presence import Presence
 
@@ -86,5 +90,8 @@ def topic_members(call: Call, params: TopicMembersParams) -> TopicMembersResult:
     presence = topic.part(Presence)
     members = presence.members
     page, cursor = page_of(list(members), bytes, params.limit, params.cursor)
-    listed = [Member(one.hex(), members[one], hex_or_none(topic.access.person_of(one))) for one in page]
+    listed = []
+    for one in page:
+        path, person = call.server.node.peers.path(one), hex_or_none(topic.access.person_of(one))
+        listed.append(Member(one.hex(), members[one], path is not None, path, person))
     return TopicMembersResult(listed, cursor, presence.is_full)
