@@ -29,7 +29,8 @@ def test_nobody_is_connected_while_the_sidecar_restarts_or_once_the_room_has_end
             pass
         assert now == [OWN, NONE]
         when(ada, "members", lambda members: paths(members) == [OWN, DIRECT])
-    assert paths(ada.members) == [OWN, NONE]
+        one.close()
+        assert paths(ada.members) == [OWN, NONE]
 
 
 @pytest.mark.anyio

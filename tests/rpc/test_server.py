@@ -397,7 +397,7 @@ def test_pages_of_peers(running: Host) -> None:
     assert connected[0] == {
         "endpoint_id": ids[0],
         "state": "connected",
-        "found_by": [],
+        "found_by": ["ticket"],
         "origins": ["ticket"],
         "relay_reason": None,
         "path": "direct",

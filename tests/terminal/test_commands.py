@@ -14,11 +14,12 @@ from typing import get_args
 
 import pytest
 
+from e2e.hosts import close_stdin
 from kits.terminal_kit import ENV, ESCAPE, NOBODY, PATIENCE_S, run, terminal
 from kukuri_sidecar import common_types
 from kukuri_sidecar.terminal.arguments import make_parser
 from kukuri_sidecar.terminal.doctor import TITLES
-from peers.sidecar import command
+from peers.sidecar import command, node
 
 
 def test_every_check_has_a_title() -> None:
@@ -125,6 +126,20 @@ def test_watch() -> None:
         assert f"{ESCAPE}?1049l" in screen.seen, "the terminal is as it was"
     lines = run("watch", "--topic", "holiday", "--json", "--seconds", "1").stdout.splitlines()
     assert json.loads(lines[0])["topics"][0]["name"] == "holiday"
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+@pytest.mark.long
+async def test_watch_shows_how_a_peer_was_found(tmp_path: Path) -> None:
+    async with node() as friend:
+        async with node(data_dir=str(tmp_path)) as we:
+            await we.call("peer.connect", peer=friend.address, persist=True)
+            await close_stdin(we)
+        with terminal("watch", "--data-dir", str(tmp_path)) as screen:
+            screen.until("remembered")
+            screen.process.send_signal(signal.SIGINT)
+            assert screen.end() == 0
 
 
 @pytest.mark.long

@@ -176,3 +176,18 @@ test("a restart is told once, between the events of the two processes", LIMIT, a
   await silent.return();
   assert.deepEqual(await second, DONE);
 });
+
+test("a page's room shows how a member is connected, and no path while the sidecar restarts", LIMIT, async (t) => {
+  const friend = await Kukuri.open({ app: "page-feeds-test", ephemeral: true, config, command, env });
+  t.after(() => friend.close());
+  await friend.join("paths");
+  const node = await connect(served(["default", "talk"]));
+  const room = await node.join("paths", { peers: [(await friend.call("node.ticket")).ticket] });
+  const seen = [];
+  room.on("members", ([, other]) => seen.push(`${other?.connected} ${other?.path}`));
+  await until(() => seen.at(-1) === "true direct");
+  assert.deepEqual((await node.call("peer.list", { endpoint_id: friend.id })).peers[0].found_by, ["bootstrap"]);
+  await restart();
+  await until(() => seen.includes("false null") && seen.at(-1) === "true direct");
+  await node.close();
+});

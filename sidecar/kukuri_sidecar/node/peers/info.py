@@ -32,6 +32,7 @@ class PeerStatus(Struct, frozen=True):
     endpoint_id: EndpointId
     state: PeerState | Literal["blocked"]
     origins: tuple[str, ...]
+    found_by: tuple[FoundBy, ...]
     path: str | None
     address: SocketAddr | None
     rtt_ms: int | None
@@ -43,7 +44,6 @@ class PeerStatus(Struct, frozen=True):
     standing: Standing
     banned_until_ms: int | None
     relay_reason: RelayReason | None = None
-    found_by: tuple[FoundBy, ...] = ()
 
 
 def describe(
