@@ -16,10 +16,10 @@ from collections import Counter, defaultdict
 from functools import partial
 from statistics import median
 
-from sim.town import bad_lines, lives, long_logs, moderation_lives, quiet, stories, traffic
+from sim.town import bad_lines, knocks, lives, long_logs, moderation_lives, quiet, stories, traffic
 from sim.town.system import OURS, released_program
 
-PARTS = ("stories", "quiet", "lines", "logs", "lives", "traffic")
+PARTS = ("stories", "quiet", "knocks", "lines", "logs", "lives", "traffic")
 SEEDS_PER_LOG = 10  # A story with a long log costs as much as several others.
 
 
@@ -46,6 +46,24 @@ def report_stories(pool, teller, seeds, is_verbose):
     for ways, took_s in sorted(item for item in times.items() if item[1]):
         print(f"{ways}: {len(took_s)} meetings, median {median(took_s):.1f} s, at most {max(took_s):.1f} s")
     print(f"{len(seeds) - late} of {len(seeds)} stories keep their times")
+    return not late
+
+
+def report_knocks(pool, seeds, match):
+    """Print the median and the longest time of each case, for each outage."""
+    late = 0
+    print(f"seconds, median / longest | {' | '.join(knocks.OUTAGES)}")
+    for case in (one for one in knocks.CASES if re.search(match, one)):
+        chosen, cells = seeds[:: SEEDS_PER_LOG - 1] if case in knocks.COSTLY else seeds, []
+        for outage in knocks.OUTAGES:
+            if (case, outage) not in knocks.rows():
+                cells.append("cannot meet")
+                continue
+            took_s = pool.starmap(knocks.tell, [(case, outage, knocks.routers_of(n), n) for n in chosen], 1)
+            missed = [seed for seed, one in zip(chosen, took_s, strict=True) if one > knocks.limit_s(case)]
+            late += len(missed)
+            cells.append(f"{median(took_s):.0f} / {max(took_s):.0f}{f' LATE in {missed}' if missed else ''}")
+        print(f"{case} | {' | '.join(cells)}", flush=True)
     return not late
 
 
@@ -130,7 +148,7 @@ def main():
     add("--seeds", type=int, default=200, metavar="N", help="so many stories; default 200")
     add("--first", type=int, default=0, metavar="SEED", help="the first story's seed")
     add("-v", action="store_true", help="also print the stories that keep their times")
-    add("--match", default="", metavar="REGEX", help="only the rows of traffic whose name matches")
+    add("--match", default="", metavar="REGEX", help="only the rows of traffic or knocks whose name matches")
     add("--released", action="store_true", help="count the traffic of the last release instead")
     add("--workers", type=int, default=os.cpu_count(), metavar="N", help="default: one for each core")
     options = parser.parse_args()
@@ -144,6 +162,9 @@ def main():
             results.append(report_stories(pool, stories.tell, seeds, options.v))
         if "quiet" in options.only:
             results.append(report_stories(pool, quiet.tell, seeds, options.v))
+        if "knocks" in options.only:
+            some = seeds if options.only == ["knocks"] else seeds[: options.seeds // SEEDS_PER_LOG]
+            results.append(report_knocks(pool, some, options.match))
         if "lines" in options.only:
             results.append(report_bad_lines(pool, seeds, options.v))
         if "logs" in options.only:

@@ -258,6 +258,11 @@ def limit_s(case):
     return LONGER_LIMITS_S.get(case, LIMIT_S)
 
 
+def routers_of(seed):
+    """Every other seed has a symmetric router."""
+    return [*ROUTERS][seed % 2 * (1 + seed // 2 % 2)]
+
+
 def tell(case, outage, routers, seed):
     """Return the seconds until the two meet, or ``inf``."""
     return run(lambda town: CASES[case](Story(town, outage, routers)), seed)

@@ -38,7 +38,7 @@ QUIET_PAIRS = {"are_away": True, "has_groups": True, "per_room": 1, "quiet_days"
 LIVES = {
     "one room, three friends away": Life(10, rooms=1, friends=3, are_away=True),
     "ten rooms, three friends away": Life(28, rooms=10, friends=3, are_away=True),
-    "ten groups, 12 friends online": Life(60, rooms=10, friends=12, has_groups=True),
+    "ten groups, 12 friends online": Life(61, rooms=10, friends=12, has_groups=True),
     "long keepalive, three friends online": Life(60, rooms=1, friends=3, config=KEEPALIVE),
     "20 quiet groups of two, friends away": Life(25, rooms=20, friends=20, **QUIET_PAIRS),
     "60 quiet groups of two, friends away": Life(

@@ -7,7 +7,7 @@ from typing import Literal
 import anyio
 from msgspec import Struct
 
-from kukuri_sidecar.common_types import RelayReason
+from kukuri_sidecar.common_types import FoundBy, RelayReason
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.peers.records import PeerRecord
@@ -32,6 +32,7 @@ class PeerStatus(Struct, frozen=True):
     endpoint_id: EndpointId
     state: PeerState | Literal["blocked"]
     origins: tuple[str, ...]
+    found_by: tuple[FoundBy, ...]
     path: str | None
     address: SocketAddr | None
     rtt_ms: int | None
@@ -51,6 +52,7 @@ def describe(
     standing: Standing,
     *,
     origins: tuple[str, ...],
+    found_by: tuple[FoundBy, ...],
     topics: tuple[TopicId, ...],
     instants: Instants,
     relay_reason: RelayReason | None,
@@ -73,6 +75,7 @@ def describe(
         endpoint_id=endpoint_id,
         state=state,
         origins=origins,
+        found_by=found_by,
         path=connection.path if connection else None,
         address=connection.address if connection else None,
         rtt_ms=rtt_ms(connection) if connection else None,

@@ -17,6 +17,7 @@ import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
 from kukuri_sidecar.errors import LimitReached, Refused, SidecarError
+from kukuri_sidecar.events import PeerFoundEvent
 from kukuri_sidecar.figures import KnockHealth
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.dht.dht import Dht
@@ -91,7 +92,7 @@ class Knocks(Service):
         self._written = local.addresses()  # Our knocks name these.
         self._news = Bell()
         peers.on_unreachable.connect(self._unreachable)
-        peers.on_connected.connect(self._connected)
+        peers.on_path.connect(self._path_changed)
         groups.on_change.connect(self._news.ring)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -166,9 +167,10 @@ class Knocks(Service):
             self._visits.dial_failed(peer)
             self._news.ring()
 
-    def _connected(self, peer: EndpointId) -> None:
-        self._box.met(peer)
-        self._visits.met(peer)
+    def _path_changed(self, peer: EndpointId) -> None:
+        if self._peers.connection(peer):
+            self._box.met(peer)
+            self._visits.met(peer)
 
     def _advance(self, tasks: TaskGroup) -> float:
         """Start what is due, and return when the next thing is."""
@@ -203,7 +205,20 @@ class Knocks(Service):
         peer, peers = knock.sender, self._peers
         self._box.accept(peer, now)
         addresses = worth_a_dial(knock.addresses, self._local.addresses())
-        peers.learn(PeerHint(peer, tuple(HostPort(*one) for one in addresses)), "rendezvous")
+        peers.learn(
+            PeerHint(peer, tuple(HostPort(*one) for one in addresses)), "rendezvous", found_by="knock"
+        )
+        self._context.emit(
+            PeerFoundEvent(
+                endpoint_id=peer.hex(),
+                source="dht",
+                found_by="knock",
+                addresses=[str(one) for one in addresses],
+                relay_urls=[],
+                topic_id=None,
+                request_id=None,
+            )
+        )
         if peers.connection(peer):
             self._box.met(peer)
             return

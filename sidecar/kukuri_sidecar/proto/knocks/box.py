@@ -28,7 +28,7 @@ from kukuri_sidecar.wire.mutable_item import MAX_SEQ, MutableItem
 # All of these are ours.
 VALID_MS = 4 * 3_600_000  # The DHT keeps a box for two hours, and two clocks may differ by as much.
 MAX_SENDERS = 64  # in each state
-EAGER_PAUSE_S, CALM_PAUSE_S, RESTING_PAUSE_S = 8.0, 45.0, 240.0
+EAGER_PAUSE_S, CALM_PAUSE_S, RESTING_PAUSE_S = 8.0, 40.0, 240.0
 EAGER_FOR_S = 260.0
 SPOILED_FOR_S = 600.0  # This outlasts two polls, as not every node has the box.
 
