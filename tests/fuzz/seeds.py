@@ -13,6 +13,7 @@ from aioquic.buffer import BufferWriter
 from fuzz.accounts import home_seeds
 from fuzz.contents import content_seeds
 from fuzz.groups import group_seeds
+from fuzz.knocks import knock_seeds
 from fuzz.local_input import local_seeds
 from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
@@ -245,6 +246,7 @@ SEEDS = {
     "account_home": home_seeds(),
     **local_seeds(),
     **group_seeds(),
+    **knock_seeds(),
     **content_seeds(),
 }
 """Inputs that no vector contains."""

@@ -8,6 +8,7 @@ from fuzz.accounts import HomeMachine
 from fuzz.compiled import COMPILED
 from fuzz.contents import CONTENTS
 from fuzz.groups import GROUP_MACHINES, GROUP_PARSERS
+from fuzz.knocks import KNOCKS
 from fuzz.local_input import LOCAL_INPUT
 from fuzz.machines import MACHINES
 from fuzz.parsers import PARSERS, Target
@@ -15,7 +16,9 @@ from fuzz.quic import QUIC
 from fuzz.servers import SERVERS
 from fuzz.streams import stream_head
 
-_STATELESS = PARSERS | COMPILED | GROUP_PARSERS | CONTENTS | LOCAL_INPUT | {"stream_head": stream_head}
+_STATELESS = (
+    PARSERS | COMPILED | GROUP_PARSERS | CONTENTS | LOCAL_INPUT | KNOCKS | {"stream_head": stream_head}
+)
 TARGETS: dict[str, Callable[[], Target]] = {
     **{name: lambda target=target: target for name, target in _STATELESS.items()},  # type: ignore[misc]
     **MACHINES,

@@ -252,6 +252,20 @@ def test_one_given_node_is_asked_although_it_is_no_contact_and_nobody_else_is(kn
     assert finished(core).report.answers == 1
 
 
+@pytest.mark.parametrize("known", [0, 3])
+@pytest.mark.parametrize("policy", list(Policy))
+def test_an_item_is_asked_of_the_one_given_node_alone(known: int, policy: Policy) -> None:
+    core, given = knowing(known), info(50)
+    core.do(GetMutable(ID, KEY, policy=policy, only=given))
+    ((to, query),) = core.queries()
+    assert to == given.addr
+    item = {"value": ITEM.value, "seq": ITEM.seq, "public_key": KEY, "signature": ITEM.signature}
+    core.reply(to, query, given.node_id, token=b"t", nodes=(info(9),), **item)
+    assert core.queries() == []
+    assert [one.item for one in core.told(ItemFound)] == [ITEM]
+    assert finished(core).report.answers == 1
+
+
 def test_an_immutable_value_ends_the_look_up() -> None:
     core = knowing(9)
     core.do(GetImmutable(ID, immutable_target(HELLO)))

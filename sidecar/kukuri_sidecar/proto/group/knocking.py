@@ -8,8 +8,11 @@ from kukuri_sidecar.wire.group_log import Hello, Request
 
 
 def seeks(group: Group, peer: bytes) -> bool:
-    """A member seeks the active devices. A device that waits cannot tell who they are, and seeks all."""
-    return peer in group.roster.active if group.is_in else group.standing in ("waiting", "in_doubt")
+    """A member seeks the active devices. One that waits may not know them, and seeks all but the removed."""
+    if group.is_in:
+        return peer in group.roster.active
+    is_removed = any(one.removals for one in group.log.devices_with(peer))
+    return group.standing in ("waiting", "in_doubt") and (peer in group.roster.active or not is_removed)
 
 
 def hello_for(group: Group, peer: bytes, *, has_met: bool) -> Hello | None:

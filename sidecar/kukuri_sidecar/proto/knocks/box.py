@@ -10,7 +10,8 @@ The latest knock of a sender is in one of three states:
 
     held      to accepted  at ``accept``, when its sender qualifies
     accepted  to held      at ``moved``, as our answer names old addresses
-    either    to done      at ``met``, or once it is older than ``VALID_MS``
+    accepted  to done      at ``met``
+    held      to done      once it is older than ``VALID_MS``
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@ Invariants:
 1. A write needs a failed dial, an accepted knock, or a request of ours to take back.
 2. An answer is answered only if its sender lacks our present addresses, so two nodes never answer in turns.
 3. After a burst there is one write in 20 s. Answers go first, and repeats leave some of the burst to others.
+4. The answers to one peer take only a part of that rate.
 
 A visit is *waiting* until ``take_due`` returns it, and then *writing* until ``finish``.
 """
@@ -16,13 +17,14 @@ from contextlib import suppress
 from enum import Enum, auto
 from math import inf
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.knocks.box import VALID_MS
 from kukuri_sidecar.wire.addr import SocketAddr, is_public
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
@@ -35,6 +37,7 @@ FIRST_PAUSE_S, LONGEST_PAUSE_S = 10.0, 5_400.0  # The DHT keeps a box for two ho
 QUICK_WRITES = 8  # So often a knock that others have displaced is repeated without a longer pause.
 WRITES_PER_S, WRITES_BURST = 1 / 20, 24
 KEPT_FOR_NEWS = 8  # This much of the burst is for answers and first knocks.
+ANSWERS_PER_S, ANSWERS_BURST = 1 / 60, 8  # to one peer, which could otherwise draw all our writes
 PARALLEL_WRITES = 4
 
 
@@ -57,6 +60,7 @@ class _Visit(Struct):
     sealed: bytes = b""  # Our latest knock there, which the next replaces.
     has_request: bool = False  # It asks to be let into a group.
     is_frozen: bool = False
+    answers: TokenBucket = field(default_factory=lambda: TokenBucket(ANSWERS_PER_S, ANSWERS_BURST))
 
 
 class Visits:
@@ -91,7 +95,7 @@ class Visits:
     def answer(self, knock: Knock) -> None:
         """Answer an accepted knock, if it needs that."""
         visit = self._visit(knock.sender)
-        visit.owes_answer |= not (knock.is_answer and (visit.writes or visit.is_writing))
+        visit.owes_answer |= not (knock.is_answer and visit.writes)
 
     def met(self, peer: EndpointId) -> None:
         """End the visit, so that the peer's next absence begins anew."""
@@ -106,7 +110,7 @@ class Visits:
         """Return the peers whose box to write now, and when to ask again. Call ``finish`` for each."""
         taken, next_at = [], inf
         for peer, visit in sorted(self._visits.items(), key=lambda one: _rank(one[1])):
-            if visit.is_writing or (due_at := self._due_at(peer, visit, wish(peer))) == inf:
+            if visit.is_writing or (due_at := self._due_at(peer, visit, wish(peer), now)) == inf:
                 continue
             is_repeat = visit.writes and not visit.owes_answer
             due_at = max(due_at, now + self._writes.wait_s(now, 1 + KEPT_FOR_NEWS * bool(is_repeat)))
@@ -114,6 +118,7 @@ class Visits:
                 next_at = min(next_at, due_at)
             elif self._writing < PARALLEL_WRITES:
                 self._writes.take(now)
+                visit.answers.take(now, visit.owes_answer)
                 self._writing, visit.is_writing = self._writing + 1, True
                 taken.append(peer)
         return taken, next_at
@@ -139,7 +144,8 @@ class Visits:
         """Return the peer's box with a new knock in place of our last one; None if it takes none."""
         if (visit := self._visits.get(peer)) is None:
             return None
-        self._last_ms = max(self._last_ms + 1, wall_ms)
+        # After our clock has been set back so far, nobody would take a knock that is later than our last.
+        self._last_ms = max(self._last_ms + 1, wall_ms) if self._last_ms < wall_ms + VALID_MS else wall_ms
         own = self._secret.endpoint_id, self._last_ms, visit.owes_answer, chosen_addresses(addresses)
         sealed = seal_knock(
             Knock(*own, *greeting), self._secret, peer, self._rng.getrandbits(256).to_bytes(32)
@@ -173,14 +179,12 @@ class Visits:
     def _visit(self, peer: EndpointId) -> _Visit:
         return self._visits.get(peer) or self._visits.add(peer, _Visit())
 
-    def _due_at(self, peer: EndpointId, visit: _Visit, wish: Wish) -> float:
+    def _due_at(self, peer: EndpointId, visit: _Visit, wish: Wish, now: float) -> float:
         """Also drop a visit that has no purpose left."""
         if visit.owes_answer and wish is not Wish.NOTHING:
-            return -inf
-        if (
-            wish in (Wish.NOTHING, Wish.ANSWER) and visit.has_request
-        ):  # It would admit a device that has left.
-            return -inf
+            return now + visit.answers.wait_s(now)
+        if wish in (Wish.NOTHING, Wish.ANSWER) and visit.has_request:
+            return -inf  # It would admit a device that has left.
         if wish is Wish.NOTHING:
             del self._visits[peer]
         elif wish is Wish.ANSWER:
