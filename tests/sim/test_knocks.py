@@ -18,7 +18,7 @@ from kukuri_sidecar.wire import bencode
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
-from kukuri_sidecar.wire.knock import Knock, box_item, box_key, seal_knock
+from kukuri_sidecar.wire.knock import Knock, box_item, box_key, group_tag, seal_knock
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 from sim.town import knocks
 from sim.town.knocks import CASES, LIMIT_S, Story
@@ -154,10 +154,32 @@ async def test_outsiders_get_no_packet_and_no_address_however_long_the_relay_is_
 
 
 @in_town
-async def test_a_flood_of_strangers_and_a_replay_cause_no_poll_and_no_write(town):
+async def test_a_waiting_guest_does_not_answer_a_removed_member(town):
+    story, wire = Story(town, "dead for both"), Wire(town)
+    await story.found(eve := town.laptop())
+    secret = eve.sidecar.node.groups.open[bytes.fromhex(story.topic)].group.keys.secret
+    await eve.quit()
+    await story.ada.call("group.remove", topic_id=story.topic, endpoint_id=eve.id)
+    invitation = await story.invitation()
+    await story.ada.quit()
+    await story.arrive(story.ben)
+    await story.ben.call("topic.join", invitation=invitation)
+    other, ben_id = SecretKey(town.rng.randbytes(32)), EndpointId.from_hex(story.ben.id)
+    place, tag = (SocketAddr("13.0.0.1", 4433),), group_tag(secret, other.endpoint_id)
+    knock = Knock(other.endpoint_id, int(1000 * town.unix_s), False, place, tag)
+    overwrite(town, story.ben, [seal_knock(knock, other, ben_id, town.rng.randbytes(32))])
+    await sleep(30)
+    assert wire._packets[story.ben.router.ip, "13.0.0.1"] == 0
+    assert (await story.ben.call("metrics.get"))["limits"]["knocks_held"]["used"] == 1
+
+
+@pytest.mark.parametrize("direct_with", ["known", "anybody"])
+@in_town
+async def test_a_flood_of_strangers_and_a_replay_cause_no_poll_and_no_write(town, direct_with):
     story, wire = Story(town, "blocked for Ben"), Wire(town)
     ada, ben = story.ada, story.ben
     assert await story.missed_removal() < LIMIT_S
+    await ada.call("config.set", patch={"relay": {"direct_with": direct_with}})
     replayed, ada_id = stored(town, ada), EndpointId.from_hex(ada.id)
     await ben.quit()
     await sleep(EAGER_FOR_S + 20)

@@ -2,7 +2,7 @@
 
 Invariants:
 
-1. Only a peer that ``Exposure.may_see`` allows gets our addresses, in a knock or by a packet.
+1. Only a peer that ``Exposure.qualifies`` gets our addresses, in a knock or by a packet.
 2. A knock entitles nobody. The group judges its request like one that a keeper has passed on.
 3. A member with a relay writes only answers.
 """
@@ -152,7 +152,8 @@ class Knocks(Service):
         return any(map(self._peers.is_chosen, self._visits.sought()))
 
     def _may_meet(self, peer: EndpointId) -> bool:
-        return self._peers.exposure.may_see(peer) and not self._peers.reputation.refuses(peer)
+        """Even a node that hides nothing ignores strangers, who could aim its dials at any address."""
+        return self._peers.exposure.qualifies(peer) and not self._peers.reputation.refuses(peer)
 
     def _wish(self, peer: EndpointId) -> Wish:
         if not self._may_meet(peer):
