@@ -25,7 +25,7 @@ from kits.file_lock import locked
 from peers.launcher import BINARY, from_source
 from peers.sidecar import ROOT, Sidecar, sidecar
 
-LAST, LAST_VERSION = "c2a683c3971402109db401e6a7c54f190d56f204", "0.10.0"
+LAST, LAST_VERSION = "db938a8a56a9dfe6c99028853039ca4a7357acb0", "0.11.0"
 CACHE = ROOT / ".cache" / "released"
 FOLDER = CACHE / LAST[:7]
 

@@ -24,7 +24,6 @@ from sim.town.departures import Departures
 from sim.town.expectations import PAUSES_S, Broken, Person, Room, attempt, until_none
 from sim.town.mishaps import Mishaps
 from sim.town.power import Power
-from sim.town.system import OURS
 from sim.town.town import memory_disk, run
 
 EVENTS = 5
@@ -202,9 +201,7 @@ class Life(Mishaps, Departures, Defaults):
     async def restores(self, person, same_device=False):
         old, path = person.devices.pop(0), self.town.new_folder() / "backup"
         password = "correct horse battery" if "storage_key" in old.options else None
-        await old.call(
-            "profile.backup", path=str(path), files=True, password=password, **_ours(old, unencrypted=True)
-        )
+        await old.call("profile.backup", path=str(path), files=True, password=password, unencrypted=True)
         await old.kill()
         person.devices.append(new := await self._buy(person, path, password, new_device=not same_device))
         new.never_in = old.never_in
@@ -374,7 +371,7 @@ class Life(Mishaps, Departures, Defaults):
 
     async def _invite(self, person, room):
         owner, device = room.owner.devices[0], person.devices[0]
-        await device.call("topic.join", **await owner.invite(room.id), **_ours(device, same_device=True))
+        await device.call("topic.join", **await owner.invite(room.id), same_device=True)
         room.ids[person] = (await device.call("group.wait", topic_id=room.id))["person"]
         if self.rng.random() < 0.5:
             await self._unlock(room.owner, owner)
@@ -527,11 +524,6 @@ class Life(Mishaps, Departures, Defaults):
         if self._pending:
             await until_none(complaints)
             self._pending.clear()
-
-
-def _ours(device, **params):
-    """Return the params unless the device runs a release, which does not know them."""
-    return params if device.program is OURS else {}
 
 
 def _b64(text):

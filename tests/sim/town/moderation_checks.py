@@ -7,7 +7,6 @@ from collections import Counter
 
 from sim.family import count, listed
 from sim.hiding import CURSORS, tally
-from sim.town.system import OURS
 
 
 def session(message):
@@ -65,7 +64,7 @@ async def of_storage(life, device, messages):
             yield f"5: {device} lacks {one.data} of {life.name(one.person)}"
     if unknown := messages.keys() - life.sent.keys():
         yield f"6: {device} stores {len(unknown)} messages that no call has returned"
-    stored = await device.call("state.list", **{"partial": True} if device.laptop.program is OURS else {})
+    stored = await device.call("state.list", partial=True)
     if keys := {one["key"] for one in stored["entries"]} & life.refused_keys:
         yield f"6: {device} stores the refused keys {keys}"
     blobs = (await device.laptop.call("blob.list"))["blobs"] if device.files else []

@@ -327,13 +327,12 @@ class Life(ModeratedGroup):
     async def _restored(self, device):
         """The backup is from before or after the act."""
         path, is_stale, laptop = self.town.new_folder() / "backup", self.rng.random() < 0.5, device.laptop
-        plain = {"unencrypted": True} if laptop.program is OURS else {}
         if is_stale:
-            await laptop.call("profile.backup", path=str(path), files=True, **plain)
+            await laptop.call("profile.backup", path=str(path), files=True, unencrypted=True)
         yield
         await sleep(self.rng.choice((0.05, 2)))
         if not is_stale:
-            await laptop.call("profile.backup", path=str(path), files=True, **plain)
+            await laptop.call("profile.backup", path=str(path), files=True, unencrypted=True)
         await laptop.kill()
         laptop.wipe()
         restore(path, laptop._profile, None, lambda *_: None, new_device=False)
