@@ -78,7 +78,6 @@ def _fill(folder: Path) -> None:
 
 
 def _start(versions: list[Version], made: Path, turns: int) -> Row:
-    """The last release takes spare copies for files of the host."""
     ours, old = (
         sixty_uses.bare_start(one.without_relay(), made / "ada", turns).cpu_s or 0 for one in versions
     )

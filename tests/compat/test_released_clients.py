@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shlex
 import subprocess
 import sys
@@ -10,14 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from kits.room_secrets import PASSWORD
 from peers import released
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = pytest.mark.long
-
-# These tests of the release leave with a last copy, which the changelog's step on `last_copy` refuses.
-LEAVING = "a member alone writes|so does a page of Tauri|only leave ends a group|a device in doubt is told"
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="a shell script stands for the program")
@@ -26,29 +21,21 @@ LEAVING = "a member alone writes|so does a page of Tauri|only leave ends a group
     "subject",
     [pytest.param("requests", marks=pytest.mark.last_release), "rooms", "state", "groups", "account"],
 )
-def test_a_released_client_drives_our_sidecar(subject: str, language: str, tmp_path: Path, request) -> None:
+def test_a_released_client_drives_our_sidecar(subject: str, language: str, tmp_path: Path) -> None:
     folder, program, mark = released.folder_of(), tmp_path / "sidecar", tmp_path / "started"
     ours = shlex.join(["env", f"PYTHONPATH={ROOT}/sidecar", *command()])
     program.write_text(f'#!/bin/sh\ntouch {shlex.quote(str(mark))}\nexec {ours} "$@"\n')
     program.chmod(0o755)
     # Its long tests would start earlier releases.
     options = ["-m", "not long and not slow", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/inner"]
-    options += ["-k", "not test_a_member_alone_writes_reads_and_watches"]
     name = (
         f"packages/node/test/{subject}.test.mjs"
         if language == "node"
         else f"tests/packages/test_python_{subject}.py"
     )
-    # The changelog's step on secrets that anybody can guess, applied to a copy beside the release's test.
-    original = folder / name
-    copy = original.with_name(original.name.replace(subject, f"{subject}_{os.getpid()}"))
-    copy.write_text(
-        re.sub(r'(?<=password[=:])( ?)"(thorn|x)"', rf'\1"{PASSWORD}"', original.read_text("utf-8")), "utf-8"
-    )
-    request.addfinalizer(copy.unlink)
     line = {
-        "node": ["node", f"--test-name-pattern=^(?!<root>|{LEAVING})", str(copy)],
-        "python": [sys.executable, "-m", "pytest", *options, str(copy)],
+        "node": ["node", name],
+        "python": [sys.executable, "-m", "pytest", *options, name],
     }[language]
     env = {name: value for name, value in os.environ.items() if not name.startswith(("KUKURI_", "PYTEST_"))}
     env |= {"KUKURI_SIDECAR_BIN": str(program), "KUKURI_TEST_GUARD": "1", "KUKURI_TEST_REAL_STARTS": "1"}

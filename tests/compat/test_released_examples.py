@@ -15,54 +15,18 @@ import pytest
 
 from install.projects import clone
 from kits.cases import slow
-from kits.room_secrets import PASSWORD
-from kukuri_sidecar.wire.secret_checks import PLACEHOLDER
 from peers import released
 from peers.sidecar import ROOT
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs sh")
 
 # The examples that must fail, each with words of its error, which its step in CHANGELOG.md must quote too.
-EXCEPTIONS: dict[tuple[str, str], str] = {
-    ("generated-types", "test_the_guides_command_generates_types"): "use openrpc.json instead",
-}
+EXCEPTIONS: dict[tuple[str, str], str] = {}
 
 FROM_THE_RELEASE = (
     *("README.md", "docs", "packages/node/README.md", "packages/python/README.md"),
     *("host-example/yjs/README.md", "tests/install", "packages/node/test"),
 )
-# The release's tests tidy up by leaving their groups, and make a backup to begin with, which
-# is no part of an example.
-TIDYING = {
-    "tests/install/task_guides/host.mjs": ("joined.leave()", "joined.leave({ discard: true })"),
-    "tests/install/task_guides/host.py": ("joined.leave()", "joined.leave(discard=True)"),
-    "tests/install/task_guides/files.js.in": ("second.leave()", "second.leave({ discard: true })"),
-    "tests/install/task_guides/files.py.in": ("second.leave()", "second.leave(discard=True)"),
-    "tests/install/task_guides/public-topics.js.in": ("one.leave()", "one.leave({ discard: true })"),
-    "tests/install/task_guides/public-topics.py.in": ("one.leave()", "one.leave(discard=True)"),
-    "tests/install/task_guides/theft.js.in": ('("ben.backup")', '("ben.backup", { unencrypted: true })'),
-    "tests/install/task_guides/theft.py.in": ('("ben.backup")', '("ben.backup", unencrypted=True)'),
-    "packages/node/test/hooks.test.mjs": (".leave()", ".leave({ discard: true })"),
-}
-# The upgrade step for the Vite plugin: each browser opens the link with the key once.
-KEY = "key=key-of-the-tests"
-LINKS = {
-    "packages/node/test/pages.test.mjs": (
-        "[ada.goto(origin), ben.goto(`${origin}/?",
-        f"[ada.goto(`${{origin}}/?{KEY}`), ben.goto(`${{origin}}/?{KEY}&",
-    ),
-    "packages/node/test/feed_page.test.mjs": ("resolvedUrls.local[0])", f'resolvedUrls.local[0] + "?{KEY}")'),
-}
-# The upgrade step for secrets that anybody can guess: the reader puts in a password.
-SECRETS = {
-    PLACEHOLDER: (
-        *("README.md", "docs/guides/open-rooms.md", "packages/node/README.md", "packages/python/README.md"),
-        "host-example/yjs/README.md",
-        *(f"tests/install/task_guides/open-rooms.{language}.in" for language in ("js", "py")),
-    ),
-    "thorn": ("packages/node/test/page_files.test.mjs",),
-    "leaf": ("packages/node/test/page_files.test.mjs",),
-}
 BUILT = (".venv", ".cache", "dist", "packages/node_modules", "host-example/yjs/node_modules")
 INSTALLED = (
     "test_the_example_of_the_readme_shares_its_list_with_a_second_copy",
@@ -108,11 +72,6 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
             shutil.copytree(release / name, tree / name)
         else:
             shutil.copy(release / name, tree / name)
-    for name, (before, after) in (TIDYING | LINKS).items():
-        (tree / name).write_text((tree / name).read_text("utf-8").replace(before, after), "utf-8")
-    for weak, names in SECRETS.items():
-        for path in (tree / name for name in names):
-            path.write_text(path.read_text("utf-8").replace(f'"{weak}"', f'"{PASSWORD}"'), "utf-8")
     # With a newer lock file, make would set up again what the other tests are using.
     shutil.copystat(ROOT / "requirements.lock", tree / "requirements.lock")
     for name in BUILT:

@@ -1,4 +1,4 @@
-"""The last release does not say whether it has caught up, and ignores that we do."""
+"""A newcomer gets its first catch-up from the last release, and an upgraded member needs none."""
 
 import pytest
 

@@ -64,10 +64,12 @@ async def test_they_name_each_others_version_and_ask_for_no_update() -> None:
     async with pair("ours") as (ours, old):
         await meet(topic := new_topic(), ours, old, **ROOM)
         assert old.info["version"] == released.LAST_VERSION
+        # Our sources have the number of the last release until the next one is prepared.
+        findings = [] if ours.info["version"] == released.LAST_VERSION else ["version_differs"]
         for host, other in ((ours, old), (old, ours)):
             told = await diagnosis(host, topic)
             assert [one["version"] for one in told["neighbors"]] == [other.info["version"]]
-            assert [one["code"] for one in told["findings"]] == ["version_differs"]
+            assert [one["code"] for one in told["findings"]] == findings
             assert "topic.mismatch" not in [one["type"] for one in host.events]
 
 

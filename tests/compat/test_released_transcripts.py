@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from kits.room_secrets import PASSWORD
 from peers import released
 from rpc.process import Host
 from rpc.transcripts import Json, Transcript, parse
@@ -12,11 +13,7 @@ from rpc.transcripts import Json, Transcript, parse
 pytestmark = pytest.mark.long
 
 # The answers that differ, by transcript and request id. Each has its upgrade step in CHANGELOG.md.
-EXCEPTIONS = {
-    # Applicants and removed people learn no address, so the notes that warned of it are gone.
-    ("moderation", 4),
-    ("moderation", 9),
-}
+EXCEPTIONS: set[tuple[str, int]] = set()
 
 
 class EarlierTranscript(Transcript):
@@ -32,6 +29,7 @@ class EarlierTranscript(Transcript):
 def differences(path: Path, folder: Path) -> dict[tuple[str, Json], str]:
     transcript, found = EarlierTranscript(path), {}
     transcript.names["<Folder>"] = folder.as_posix()
+    transcript.names["<Password>"] = PASSWORD
     hosts: dict[str, Host] = {}
     with ExitStack() as stack:
         for whose, kind, text in transcript.steps():

@@ -86,7 +86,7 @@ async def test_all_that_it_has_stored_opens(tmp_path, source):
             link = await invite(old, topic)
             history = await found(old, topic)
             members = await roles(old, topic)
-            await old.call("profile.backup", files=True, **backup)
+            await old.call("profile.backup", files=True, unencrypted="password" not in backup, **backup)
 
         async with sidecar() as ours:
             if "backup" in source:

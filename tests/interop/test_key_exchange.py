@@ -17,7 +17,9 @@ TOPIC = "ab" * 32
 PEERS = [
     pytest.param(node, "X25519MLKEM768", id="ours"),
     pytest.param(rust_peer, "X25519MLKEM768", id="iroh", marks=pytest.mark.interop),
-    pytest.param(released.node, "X25519", id="0.10.0", marks=(pytest.mark.long, pytest.mark.last_release)),
+    pytest.param(
+        released.node, "X25519MLKEM768", id="released", marks=(pytest.mark.long, pytest.mark.last_release)
+    ),
 ]
 
 

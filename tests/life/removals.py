@@ -166,8 +166,7 @@ class RemovalLife:
             path = str(self._folder / f"{len(self.steps)}.backup")
             self.steps.append(f"{device.name} makes a backup")
             device.backup = path, set(device.held), set(device.removed)
-            plain = {} if device.is_old else {"unencrypted": True}
-            await device.host.call("profile.backup", path=path, **plain)
+            await device.host.call("profile.backup", path=path, unencrypted=True)
 
     async def _restore(self, device: Device, _) -> None:
         """What only this device has held since its backup is lost with it."""

@@ -12,7 +12,6 @@ import pytest
 from kukuri_client import Kukuri, Sidecar, SidecarTooOld, aio, version
 
 from kukuri_sidecar import __version__
-from peers import released
 from peers.launcher import RELABELLED, ROOT
 
 ENV = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}
@@ -55,14 +54,10 @@ def run_in_node(script: str, given: object) -> str:
     return subprocess.check_output(line, cwd=ROOT / "packages/node", env=ENV, text=True, timeout=120)
 
 
-@pytest.fixture(
-    params=["0.9.0", pytest.param("released", marks=[pytest.mark.long, pytest.mark.last_release])]
-)
-def older(request, tmp_path):
+@pytest.fixture
+def older(tmp_path):
     """The command of an older sidecar, and its version."""
-    if request.param == "released":
-        return list(released.command()), released.LAST_VERSION
-    return relabelled(tmp_path, request.param), request.param
+    return relabelled(tmp_path, "0.9.0"), "0.9.0"
 
 
 @pytest.mark.parametrize("client", ["blocking", "async"])

@@ -27,7 +27,7 @@ async def talk(topic_id, *turns):
 
 @pytest.mark.long
 @pytest.mark.last_release
-def test_what_the_last_release_has_stored_is_placed_and_outlasts_a_downgrade(seed):
+def test_places_outlast_an_upgrade_and_a_downgrade(seed):
     async def switch(laptop, program, *others):
         await laptop.quit()
         laptop.program = program
@@ -39,15 +39,15 @@ def test_what_the_last_release_has_stored_is_placed_and_outlasts_a_downgrade(see
         cy, fast = await started(town), await started(town, 7_200)
         square = await meet(ada, ben, cy, fast)
         await talk(square, (fast, "early"), (ben, "one"))
-        assert await listed(ada, square) == ["one", "early"]
+        assert await listed(ada, square) == ["early", "one"]
         await switch(ada, OURS, ben, cy, fast)
         await sleep(70)
         await talk(square, (ben, "two"))
-        assert await listed(ada, square) == ["one", "early", "two"]
+        assert await listed(ada, square) == ["early", "one", "two"]
         await switch(ada, released_program(), ben, cy, fast)
         await talk(square, (ben, "three"))
-        assert await listed(ada, square) == ["one", "two", "three", "early"]
+        assert await listed(ada, square) == ["early", "one", "two", "three"]
         await switch(ada, OURS)
-        assert await listed(ada, square) == ["one", "early", "two", "three"]
+        assert await listed(ada, square) == ["early", "one", "two", "three"]
 
     run(story, seed)

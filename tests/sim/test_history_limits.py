@@ -79,7 +79,7 @@ async def test_a_limit_of_a_day_stays_and_what_it_drops_unsent_is_reported(town,
 @pytest.mark.long
 @pytest.mark.last_release
 @in_town
-async def test_a_released_member_keeps_its_day_beside_newcomers_who_keep_all(town):
+async def test_a_released_member_keeps_all_and_follows_a_named_limit(town):
     old, ben = await started(town, program=released_program()), await started(town)
     await sleep(2)
     room = (await join(old, **KEY, history={}))["topic_id"]
@@ -93,32 +93,37 @@ async def test_a_released_member_keeps_its_day_beside_newcomers_who_keep_all(tow
     await ben.start()
     await join(ben, **invitation)
     await old.start()
-    for _ in range(3):
-        await join(old, **KEY, bootstrap=[(await ben.call("node.ticket"))["ticket"]], history={})
-        await sleep(30)
-        await write(ben, room, ["news"])
-        await old.call("topic.leave", topic_id=room, forget=False)
-    assert await listed(ben, room) == [*TEXTS, "news", "news", "news"]
-    assert len(heard(old, "topic.mismatch")) <= 1
-    assert len(heard(ben, "topic.mismatch")) <= 1
+    await join(old, **KEY, bootstrap=[(await ben.call("node.ticket"))["ticket"]], history={})
+    await sleep(200)
+    await write(ben, room, ["news"])
+    for laptop in (old, ben):
+        assert await listed(laptop, room) == [*TEXTS, "news"]
+        assert heard(laptop, "topic.mismatch") == []
 
-    await old.call("topic.leave", topic_id=room)
     named = (await join(ben, **LOCKED, history={"hours": 24}))["topic_id"]
-    assert (await join(old, **await ben.invite(named)))["history"]["hours"] == 24
+    assert (await join(old, **await ben.invite(named)))["history"] == DAY
 
 
 @pytest.mark.long
 @pytest.mark.last_release
+@pytest.mark.parametrize(
+    ("options", "limits", "guests_limits"),
+    [
+        pytest.param({"history": {}}, FOREVER, FOREVER, id="none named"),
+        pytest.param({"history": {"hours": 24}}, DAY, FOREVER, id="a day"),
+        pytest.param({"history": {"hours": 24}, "remember": True}, DAY, DAY, id="a day, remembered"),
+    ],
+)
 @in_town
-async def test_limits_that_a_release_has_saved_stay(town):
+async def test_limits_that_a_release_has_saved_stay(town, options, limits, guests_limits):
     ada = await started(town, program=released_program())
-    await join(ada, **KEY, history={})
+    await join(ada, **KEY, **options)
     await ada.quit()
     ada.program = (ben := await started(town)).program
     await ada.start()
     joined = await join(ada, **KEY, history={})
-    assert joined["history"] == DAY
-    assert (await join(ben, **await ada.invite(joined["topic_id"])))["history"] == FOREVER
+    assert joined["history"] == limits
+    assert (await join(ben, **await ada.invite(joined["topic_id"])))["history"] == guests_limits
 
 
 @in_town

@@ -57,6 +57,16 @@ def vite(folder, port, client=ROOT, **settings):
         yield
 
 
+def keyless_client(folder):
+    """Return a client whose plugin marks Vite's client and asks for no key, as in an old project."""
+    (plugin := folder / "keyless/packages/node/vite.mjs").parent.mkdir(parents=True)
+    plugin.write_text("""export const kukuri = () => ({
+        name: "kukuri",
+        transform: (code, id) => /client.mjs/.test(id) ? `${code};globalThis.__KUKURI_VITE__ = {};` : null,
+    });""")
+    return folder / "keyless"
+
+
 def free_port(kind=socket.SOCK_STREAM):
     with socket.socket(type=kind) as free:
         free.bind(("127.0.0.1", 0))
@@ -140,7 +150,7 @@ def test_vite_with_a_keyless_plugin_is_refused_also_in_the_place_of_another_serv
         with vite(tmp_path, port):
             ada.until("answers now")
         ada.until("(?s)answers now.*nothing listens")
-        with vite(tmp_path, port, released.folder_of()):
+        with vite(tmp_path, port, keyless_client(tmp_path)):
             assert (ada.end(), "kukuri plugin" in ada.seen) == (2, True)
             said = refusal("expose", port)
             assert ("kukuri plugin" in said, "kukuritopic" in said) == (True, False)
@@ -156,7 +166,8 @@ def test_the_plugin_is_recognised(tmp_path, case):
             pytest.skip("it needs openssl")
         line = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost"]
         subprocess.run([*line, "-keyout", pem, "-out", pem], check=True, capture_output=True)
-    for client, kind in ((released.folder_of(), "vite_without_key"), (ROOT, "vite")):
+    kinds = {keyless_client(tmp_path): "vite_without_key", released.folder_of(): "vite", ROOT: "vite"}
+    for client, kind in kinds.items():
         with vite(tmp_path, port, client, **settings.get(case, {})):
             assert local_service.kind_at(("127.0.0.1", port)) == kind
 

@@ -263,3 +263,12 @@ async def test_no_time_of_joining_is_made_up(tmp_path, release, is_known):
     topic = unpack(release, tmp_path)["saved"]["group"]
     async with node(data_dir=str(tmp_path / "profile")) as ada:
         assert ((await topic_info(ada, topic))["joined_at_ms"] is not None) == is_known
+
+
+@on_virtual_clock
+async def test_files_from_before_receipts_are_not_unsent_but_hold_up_a_leave(tmp_path):
+    topic = unpack("0.10.0", tmp_path)["saved"]["group"]
+    async with node(data_dir=str(tmp_path / "profile")) as ada:
+        await ada.call("topic.join", topic_id=topic)
+        assert "files" in (await ada.call("topic.leave", topic_id=topic, dry_run=True))["reasons"]
+        assert (await ada.call("topic.sync", topic_id=topic, timeout_ms=0))["unsent_files"] == []

@@ -41,7 +41,7 @@ class Life(Mishaps, Departures, Defaults):
         self.rooms, self.told, self.counts = [], [], Counter()
         self.aftermaths, self.folder = [], folder  # The folder outlasts the town.
         self._is_random = False
-        self._keychain = copy(town.rng)  # So a seed tells the same life with a release that cannot seal.
+        self._keychain = copy(town.rng)  # So sealing does not change which life a seed tells.
         self._numbers = count(1)
         self._outsiders = []  # Removed computers, which run on in other hands until the next event.
         self._pending = []  # The removals that the user has been told to check again.

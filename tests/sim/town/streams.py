@@ -5,7 +5,6 @@ from itertools import permutations
 from math import inf
 from random import Random
 
-from sim.town.system import OURS
 from sim.town.town import LOOK_S
 
 OUTAGE_S, FLOWS_S, FOUND_S = 120.0, 10.0, 30.0
@@ -123,8 +122,7 @@ class Streams:
         ]
 
     async def _open(self):
-        ours = [one for one in self._room.members if one.program is OURS]
-        if pairs := [pair for pair in permutations(ours, 2) if self._are_neighbors(*pair)]:
+        if pairs := [pair for pair in permutations(self._room.members, 2) if self._are_neighbors(*pair)]:
             pair, began = self._town.rng.choice(pairs), self._town.now
             try:
                 self._stream = await Stream(*pair).open(self._room.topic_id)
