@@ -7,6 +7,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree
@@ -82,6 +83,11 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     shutil.rmtree(tree)
 
 
+def markers(folder: Path) -> list[str]:
+    project = tomllib.loads((folder / "pyproject.toml").read_text("utf-8"))
+    return project["tool"]["pytest"]["ini_options"]["markers"]
+
+
 @pytest.mark.long
 @pytest.mark.timeout(1_800)
 @pytest.mark.parametrize("part", [*PARTS, *slow(*SLOW_PARTS)])
@@ -92,6 +98,8 @@ def test_the_examples_run_unchanged(tree: Path, tmp_path: Path, part: str) -> No
         f"--junitxml={report}",
         "-o",
         "junit_logging=system-err",
+        "-o",
+        "markers=" + "\n".join(markers(ROOT) + markers(released.folder_of())),  # We may have dropped one.
         f"--basetemp={tmp_path / 'inner'}",
     ]
     env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
