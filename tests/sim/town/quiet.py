@@ -60,9 +60,9 @@ class Story:
             self._days = min(self._days, 4)
         self.ways, self.meetings, self.late = f"pkarr {self._pkarr}", [], []
         routers = ["cone"] if self._who == "no relay" else ["cone", "cone", "symmetric"]
-        # A keeper and the last release lack the key of the announces, so without a relay they need this.
-        lacks_key = self._is_released or self._has_keeper
-        self._config = DIRECT if lacks_key and self._who == "no relay" else {}
+        # A keeper lacks the key of the announces, and the last release cannot knock.
+        is_stranded = self._is_released and self._has_keeper and self._who == "no relay"
+        self._config = DIRECT if is_stranded else {}
         self._waiter = town.laptop(self._config, router=rng.choice(routers))
         self._visitor = town.laptop(
             WAYS.get(self._who),
@@ -149,9 +149,9 @@ class Story:
 
     def _limit_s(self):
         if self._who == "no relay":
-            return WITHOUT_RELAY_S
+            return BY_POLL_S if self._has_keeper else WITHOUT_RELAY_S
         if self._visitor in self.town.pkarr.fails_for:
-            if self._who == "recovery key" or (self._is_released and self._who in ("guest", "never met")):
+            if self._who == "recovery key":
                 return BY_ROSTER_S
             if self._who == "never met":
                 return BY_POLL_S
