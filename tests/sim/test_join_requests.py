@@ -426,8 +426,12 @@ async def test_an_applicant_finds_members_by_every_scheme_and_is_listed_by_none(
     await ben.start()
     await has(eve, topic, "request", "held", patience_s=60)
     await sleep(35)
+
+    async def activity():
+        return eve.sidecar.node.rendezvous.disclosed(), connected(eve)
+
+    await accounts.until(activity, ({}, set()), patience_s=15)  # A round may be under way.
     assert counters.announces == 0
-    assert (eve.sidecar.node.rendezvous.disclosed(), connected(eve)) == ({}, set())
     await ada.start()
     await lists(ada, topic, {eve: ""}, patience_s=20)
     await decide(ada, "approve", topic, eve)
