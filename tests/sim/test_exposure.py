@@ -344,6 +344,18 @@ async def test_an_outage_publishes_the_address_only_without_a_private_room(town)
 
 
 @in_town
+async def test_a_change_of_the_rule_during_an_outage_publishes_or_withdraws_the_address(town):
+    silence_relay(town)
+    ada, eve, fay = await gather(start(town, {}, router="open"), start(town, NO_RELAY), start(town, NO_RELAY))
+    await group(ada, "club")
+    await sleep(30)
+    for direct_with, stranger in (("anybody", eve), ("known", fay)):
+        await ada.call("config.set", patch={"relay": {"direct_with": direct_with}})
+        await sleep(60)
+        assert await is_reached(stranger, ada) == (direct_with == "anybody")
+
+
+@in_town
 async def test_tickets_of_a_room_and_invitations_name_no_public_address_of_members(town):
     def hosts(blob):
         return {one.host for one in decode_blob_ticket(blob["ticket"])[0].direct}

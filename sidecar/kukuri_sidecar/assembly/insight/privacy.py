@@ -12,7 +12,7 @@ from kukuri_sidecar.wire.ids import TopicId
 PEERS_SEE = "peers that we connect to see our endpoint id and IP address"
 KNOWN_PEERS_SEE = (
     "peers that we connect to see our endpoint id; our IP address only if they share a topic with us, were "
-    "named by the host, use a ticket or a listener for everybody, or call that address"
+    "named by the host, use a ticket or a listener for everybody, or call that address, as from our record"
 )
 RELAYED_PEERS_SEE = "peers that we connect to see our endpoint id and our relay, not our IP address"
 OWN_RELAY_SEES = (

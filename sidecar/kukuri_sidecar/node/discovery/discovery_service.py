@@ -88,6 +88,7 @@ class DiscoveryService(Discovery, Service):
     def configure(self, config: Config) -> None:
         """Start, stop or replace discovery sources to match the new configuration."""
         self._select_sources()
+        self.addresses_changed()  # The address rule decides what an outage of the relay publishes.
 
     def network_changed(self, change: NetworkChange) -> None:
         """Republish our address record if our addresses changed or the DHT may no longer hold it."""

@@ -105,6 +105,8 @@ class Applicant:
         if self.state == "asking":
             self.state = "hanging_up"
             self._timers.set(self, anyio.current_time() + HANG_UP_S, self._hang_up)
+        elif self.state == "pausing":
+            self._search(False)
 
     def got_records(self, senders: Iterable[EndpointId]) -> None:
         """Stay connected while a log arrives."""
