@@ -3100,6 +3100,8 @@ export interface TopicHandleParams {
   names?: Array<string>;
   /** true: messages to this node alone come as `topic.direct` events. Default: false. */
   messages?: boolean;
+  /** true: live data comes as `topic.signal` events. The topic needs `presence`. Default: false. */
+  signals?: boolean;
   /** Tells apart the parts of an application, such as windows, that have handlers of their own. Default: "". */
   owner?: string;
 }
@@ -3765,6 +3767,43 @@ export interface TopicSendResult {
   message_id: string;
 }
 
+/** A member has sent live data. While this event waits to be read, a newer one replaces it. */
+export interface TopicSignalEvent {
+  type: "topic.signal";
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** The member, authenticated by the connection. */
+  endpoint_id: string;
+  /** The person whose device that is; null outside groups. */
+  person: string | null;
+  /** The `key` of `topic.signal`. */
+  key: string | null;
+  /** Counts the member's signals without a key, and apart from them those with one. */
+  number: number;
+  /** For a repeated value, how long it had stood at the sender. */
+  age_ms: number;
+  /** The signal, in standard base64 with padding. */
+  payload_b64: string;
+}
+
+/** Params of `topic.signal`. */
+export interface TopicSignalParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** At most 1,024 bytes, in standard base64 with padding. */
+  payload_b64: string;
+  /** Only the newest signal with this key counts, and it arrives. null: sent once. Default: null. */
+  key?: string | null;
+}
+
+/** Result of `topic.signal`. Nothing confirms that a signal has arrived. */
+export interface TopicSignalResult {
+  /** How many other members listen. */
+  listeners: number;
+  /** To how many of them the signal is on its way. */
+  reached: number;
+}
+
 /** A topic's state or neighbour count has changed. The event is sent at most once per second for each topic and carries the latest state. */
 export interface TopicStateEvent {
   type: "topic.state";
@@ -3855,7 +3894,7 @@ export interface UnsentFileInfo {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMemberPathEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicRefusedEvent | TopicCaughtUpEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupInvitationsChangedEvent | GroupLateEvent | GroupDoubtEvent | GroupJoinRequestEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMemberPathEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicRefusedEvent | TopicCaughtUpEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupInvitationsChangedEvent | GroupLateEvent | GroupDoubtEvent | GroupJoinRequestEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicSignalEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {
@@ -4099,6 +4138,8 @@ export interface Methods {
   "topic.request": { params: TopicRequestParams; result: TopicRequestResult };
   /** Send a message to one member of a topic, as `topic.request` does. Nobody stores it. */
   "topic.send": { params: TopicSendParams; result: TopicSendResult };
+  /** Send live data, such as a cursor or a frame of voice, straight to the members that listen. */
+  "topic.signal": { params: TopicSignalParams; result: TopicSignalResult };
   /** Answer a `topic.request` event, or confirm a `topic.direct` event. The first answer counts. */
   "topic.respond": { params: TopicRespondParams; result: TopicRespondResult };
   /** Fail a waiting `topic.request` with `cancelled`, for hosts that cannot send `$/cancelRequest`. */

@@ -2865,6 +2865,8 @@ class TopicHandleParams(TypedDict, total=False):
     """The names of the requests that come as `topic.request` events."""
     messages: bool
     """true: messages to this node alone come as `topic.direct` events."""
+    signals: bool
+    """true: live data comes as `topic.signal` events. The topic needs `presence`."""
     owner: str
     """Tells apart the parts of an application, such as windows, that have handlers of their own."""
 
@@ -3493,6 +3495,40 @@ class TopicSendResult(TypedDict, total=False):
     message_id: Required[str]
     """Id of the message, as in the member's `topic.direct`."""
 
+class TopicSignalEvent(EventHeader, total=False):
+    """A member has sent live data. While this event waits to be read, a newer one replaces it."""
+    type: Required[Literal["topic.signal"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    endpoint_id: Required[str]
+    """The member, authenticated by the connection."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
+    key: Required[str | None]
+    """The `key` of `topic.signal`."""
+    number: Required[int]
+    """Counts the member's signals without a key, and apart from them those with one."""
+    age_ms: Required[int]
+    """For a repeated value, how long it had stood at the sender."""
+    payload_b64: Required[str]
+    """The signal, in standard base64 with padding."""
+
+class TopicSignalParams(TypedDict, total=False):
+    """Params of `topic.signal`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    payload_b64: Required[str]
+    """At most 1,024 bytes, in standard base64 with padding."""
+    key: str | None
+    """Only the newest signal with this key counts, and it arrives. null: sent once."""
+
+class TopicSignalResult(TypedDict, total=False):
+    """Result of `topic.signal`. Nothing confirms that a signal has arrived."""
+    listeners: Required[int]
+    """How many other members listen."""
+    reached: Required[int]
+    """To how many of them the signal is on its way."""
+
 class TopicStateEvent(EventHeader, total=False):
     """A topic's state or neighbour count has changed. The event is sent at most once per second for each topic and carries the latest state."""
     type: Required[Literal["topic.state"]]
@@ -3574,7 +3610,7 @@ class UnsentFileInfo(TypedDict, total=False):
     state: Required[Literal["alone", "no_room", "sending", "stalled", "unopened", "waiting"]]
     """`sending`: a peer is downloading it. `waiting`: it waits for its turn or its receipt. The others say why it is stuck. `alone`: nobody who may hold it is connected. `no_room`: it exceeds the neighbours' limits or disks. `unopened`: the neighbours take no spare copies, so one must open it. `stalled`: they have not answered, lack its message, or have failed to download it."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMemberPathEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicRefusedEvent, TopicCaughtUpEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupInvitationsChangedEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMemberPathEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicRefusedEvent, TopicCaughtUpEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupInvitationsChangedEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicSignalEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload
@@ -3972,6 +4008,11 @@ class Call(Protocol):
         self, method: Literal["topic.send"], /, *, timeout_s: float = ..., **params: Unpack[TopicSendParams]
     ) -> TopicSendResult:
         """Send a message to one member of a topic, as `topic.request` does. Nobody stores it."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.signal"], /, *, timeout_s: float = ..., **params: Unpack[TopicSignalParams]
+    ) -> TopicSignalResult:
+        """Send live data, such as a cursor or a frame of voice, straight to the members that listen."""
     @overload
     def __call__(
         self, method: Literal["topic.respond"], /, *, timeout_s: float = ..., **params: Unpack[TopicRespondParams]
@@ -4474,6 +4515,11 @@ class AsyncCall(Protocol):
         self, method: Literal["topic.send"], /, *, timeout_s: float = ..., **params: Unpack[TopicSendParams]
     ) -> TopicSendResult:
         """Send a message to one member of a topic, as `topic.request` does. Nobody stores it."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.signal"], /, *, timeout_s: float = ..., **params: Unpack[TopicSignalParams]
+    ) -> TopicSignalResult:
+        """Send live data, such as a cursor or a frame of voice, straight to the members that listen."""
     @overload
     async def __call__(
         self, method: Literal["topic.respond"], /, *, timeout_s: float = ..., **params: Unpack[TopicRespondParams]

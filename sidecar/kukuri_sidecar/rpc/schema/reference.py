@@ -31,7 +31,7 @@ GROUPS = {
         "history": "topic.history topic.count topic.follow topic.unfollow topic.sync",
         "edits and reactions": "topic.edit topic.retract topic.react topic.mark_read",
         "shared state": "state.*",
-        "requests": "topic.handle topic.request topic.send topic.respond topic.cancel",
+        "requests": "topic.handle topic.request topic.send topic.signal topic.respond topic.cancel",
     },
     "Groups": {"groups": "group.*", "accounts": "account.*"},
     "Files": {"files": "blob.*"},
