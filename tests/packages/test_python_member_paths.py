@@ -5,20 +5,26 @@ import signal
 
 import anyio
 import pytest
-from kukuri_client import Kukuri, aio
+from kukuri_client import Kukuri, TestNetwork, aio
 
 from kits.listeners import heard, when
-from packages.test_python_groups import options  # noqa: F401 - a fixture
-from peers.sidecar import DEADLINE_S
+from peers.sidecar import DEADLINE_S, ROOT, command
 
 OWN, DIRECT, NONE = (False, None), (True, "direct"), (False, None)
+
+
+@pytest.fixture(scope="module")
+def options():
+    env = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
+    with TestNetwork(command(), env=env) as network:
+        yield {"network": network, "command": command(), "env": env}
 
 
 def paths(members):
     return [(one.connected, one.path) for one in members]
 
 
-def test_nobody_is_connected_while_the_sidecar_restarts_or_once_the_room_has_ended(options, tmp_path):  # noqa: F811
+def test_nobody_is_connected_while_the_sidecar_restarts_or_once_the_room_has_ended(options, tmp_path):
     with Kukuri.open("paths", data_dir=tmp_path, **options) as one, Kukuri.open("paths", **options) as two:
         ada = one.create("family")
         two.join(ada.invite()).admitted()
@@ -35,7 +41,7 @@ def test_nobody_is_connected_while_the_sidecar_restarts_or_once_the_room_has_end
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_an_async_room_follows_a_members_path(options):  # noqa: F811
+async def test_an_async_room_follows_a_members_path(options):
     async with aio.Kukuri.open("paths", **options) as one, aio.Kukuri.open("paths", **options) as two:
         ada, seen = await one.create("family"), []
         ada.on("members", lambda members: seen.append(paths(members)))

@@ -5,10 +5,10 @@ from math import inf
 
 import pytest
 
+from kits.discovery_kit import ONLY_DHT, ONLY_PKARR, TRACKER, short_ticket
 from kukuri_sidecar.events import PeerFoundEvent
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.ids import EndpointId
-from sim.test_seeing_discovery import ONLY_DHT, ONLY_PKARR, TRACKER, short_ticket
 from sim.town.host import NO_SERVERS
 from sim.town.town import in_town
 

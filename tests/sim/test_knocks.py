@@ -9,11 +9,11 @@ from hashlib import sha1
 import msgspec
 import pytest
 
-from kits.account_kit import group, link, members, shows, start, until
+from kits.account_kit import link, members, shows, start, until
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.rendezvous.announce_scheme import RESTING_INTERVAL_S
 from kukuri_sidecar.proto.group.group import Group
-from kukuri_sidecar.proto.knocks.box import CALM_PAUSE_S, EAGER_FOR_S, RESTING_PAUSE_S
+from kukuri_sidecar.proto.knocks.box import CALM_PAUSE_S, EAGER_FOR_S
 from kukuri_sidecar.wire import bencode
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
@@ -22,7 +22,6 @@ from kukuri_sidecar.wire.knock import Knock, box_item, box_key, group_tag, seal_
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 from sim.town import knocks
 from sim.town.knocks import CASES, LIMIT_S, Story
-from sim.town.quiet import meet
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 

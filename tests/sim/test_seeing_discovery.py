@@ -5,6 +5,7 @@ from math import inf
 
 import pytest
 
+from kits.discovery_kit import ONLY_DHT, ONLY_PKARR, TRACKER, short_ticket
 from kukuri_sidecar.assembly.insight.health import GRACE_S
 from kukuri_sidecar.node.dht.dht import MANY_SILENT
 from kukuri_sidecar.wire import bencode
@@ -13,10 +14,6 @@ from sim.town.host import NO_SERVERS
 from sim.town.servers import RELAY_URL
 from sim.town.town import in_town
 
-ONLY_DHT = {"enable_pkarr": False, "relay": {"urls": []}}
-TRACKER = ONLY_DHT | {"rendezvous": {"schemes": ["tracker"]}}
-ONLY_PKARR = {"enable_dht": False, "rendezvous": {"pkarr": True}}
-
 
 async def findings(laptop, topic):
     return (await laptop.call("topic.diagnose", topic_id=topic))["findings"]
@@ -24,10 +21,6 @@ async def findings(laptop, topic):
 
 async def codes(laptop, topic):
     return [one["code"] for one in await findings(laptop, topic)]
-
-
-async def short_ticket(laptop):
-    return (await laptop.call("node.ticket", kind="address"))["ticket"]
 
 
 def one_dht_node(town, silent=0):

@@ -30,6 +30,7 @@ SILENT = SimpleNamespace(error="dial_timeout", has_other_alpn=False)
 async def test_only_a_sign_of_a_member_comes_before_alone(rng, monkeypatch, way, checks, dials, codes):
     monkeypatch.setattr(topic_meeting, "searches_of", lambda *_: [Search(way, 3, 1, announced=True)])
     monkeypatch.setattr(topic_meeting, "_is_address_shared", lambda *_: False)
+    monkeypatch.setattr(topic_meeting, "_is_port_taken", lambda *_: False)
     async with simulated_world(rng) as world:
         node = await world.node()
         node.home = SimpleNamespace(facts=RelayFacts)

@@ -6,6 +6,7 @@ import pytest
 from nacl import bindings as sodium
 
 from kits.group_kit import NOW_MS, admitted, contents, founded, invited, level, message, signed
+from kits.removal_kit import remove
 from kukuri_sidecar.errors import LimitReached, UnknownMember
 from kukuri_sidecar.proto.group import strangers
 from kukuri_sidecar.proto.group.access import GroupAccess
@@ -25,11 +26,6 @@ def let_in(member, newcomer):
     member.admit(member.judge(request)[0], request)
     level(member, newcomer)
     return newcomer
-
-
-def remove(admin, other, *, device_only=False):
-    (device,) = admin.find(other.device.endpoint_id)
-    admin.end([device if device_only else device.person])
 
 
 def with_admin():

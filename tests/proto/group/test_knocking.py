@@ -7,6 +7,7 @@ import pytest
 from kits.door_kit import applicant_at
 from kits.group_kit import NOW_MS, admitted, founded, invited, level, talk
 from kits.named_rows import table
+from kits.removal_kit import invite_anew, remove, with_admins, wrong
 from kukuri_sidecar.proto.group.asking import SHARED_MARK, ticket_at
 from kukuri_sidecar.proto.group.exchange import Exchange
 from kukuri_sidecar.proto.group.group import Group
@@ -19,8 +20,6 @@ from kukuri_sidecar.wire.group_keys import NONCE_BYTES
 from kukuri_sidecar.wire.group_log import GREETING_BYTES, PROOF_BYTES, PROOFS, decode_frame, encode_frame
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.knock import MAX_ADDRESSES, group_tag
-from proto.group.test_doubts import remove
-from proto.group.test_returns import invite_anew, with_admins, wrong
 
 LONGEST_NONCE = bytes(NONCE_BYTES) + SHARED_MARK
 

@@ -3,12 +3,13 @@
 import pytest
 
 from kits.group_kit import NOW_MS, admitted, contents, founded, level, talk
+from kits.removal_kit import remove
 from kukuri_sidecar.proto.group.exchange import Exchange
 from kukuri_sidecar.proto.group.log import ENTRY_BYTES
 from kukuri_sidecar.proto.group.referrals import Referrals
 from kukuri_sidecar.proto.group.strangers import MAX_CLAIMS, MAX_UNCOUNTED_BYTES
 from kukuri_sidecar.wire.group_log import Knock, Piece, Request, Retract
-from proto.group.test_doubts import AROUND, remove
+from proto.group.test_doubts import AROUND
 
 DEEDS = {
     "withdrawal": lambda phone, _: phone.end([phone.log.grants[phone.invite("member", 1, NOW_MS)[0]]]),

@@ -2,35 +2,14 @@
 
 import pytest
 
-from kits.group_kit import admitted, founded, invited, level, message, signed, talk
+from kits.group_kit import admitted, level, message, signed, talk
+from kits.removal_kit import invite_anew, remove, with_admins, wrong
 from kukuri_sidecar.proto.group.access import GroupAccess
-from kukuri_sidecar.proto.group.asking import renewed
 from kukuri_sidecar.wire.group_log import End
-from proto.group.test_doubts import remove
 
 KINDS = pytest.mark.parametrize(
     ("role", "device_only"), [("member", False), ("member", True), ("keeper", False)]
 )
-
-
-def with_admins(count):
-    owner = founded()
-    admins = [admitted(owner) for _ in range(count)]
-    for one in admins:
-        owner.appoint(owner.log.grants[one.own.person.id])
-    level(owner, *admins)
-    return owner, *admins
-
-
-def wrong(owner, eve, victim, *others, device_only=False):
-    level(owner, eve, victim, *others)
-    remove(owner, eve)
-    remove(eve, victim, device_only=device_only)
-    level(owner, eve, victim, *others)
-
-
-def invite_anew(admin, other, role="member"):
-    other.keys = renewed(other.roster, other.device.endpoint_id, other.keys, invited(admin, role).keys)
 
 
 def reads_on(owner, other):
