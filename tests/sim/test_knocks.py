@@ -1,4 +1,4 @@
-"""Without a relay, members meet through the DHT, and nobody else learns anything. `make town` has all rows."""
+"""Without a relay, members meet through the DHT, and nobody else learns anything."""
 
 import socket
 from asyncio import gather, sleep
