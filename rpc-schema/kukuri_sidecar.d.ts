@@ -1807,6 +1807,7 @@ export interface MetricsGetResult {
   connections: ConnectionFigures;
   bootstrap: BootstrapFigures;
   gossip: GossipFigures;
+  signals: SignalFigures;
   rpc: RpcFigures;
   bandwidth: BandwidthFigures;
   process: ProcessFigures;
@@ -2541,6 +2542,20 @@ export interface ShutdownResult {
   unsent_messages: number;
   /** null: nothing remained to be saved. Otherwise the cause and its remedy, as text: the profile lacks the latest history, topics or peers. */
   storage_error: string | null;
+}
+
+/** Metrics for signals, summed over all current and former topics. */
+export interface SignalFigures {
+  /** Signals sent by the application. */
+  sent: number;
+  /** The sum of `listeners` less `reached` over those signals. */
+  unreached: number;
+  /** Last values that were sent again to one listener, reliably. */
+  repeated: number;
+  /** Signals received and passed on as events. */
+  received: number;
+  /** Signals received from a peer above its rate limits, and dropped. */
+  dropped: number;
 }
 
 /** The result of publishing this node's addresses to one destination, such as the DHT. */
@@ -3562,7 +3577,7 @@ export interface TopicPublishParams {
   if_isolated?: "error" | "queue";
   /** What to do if messages are published faster than a limit or the neighbours allow. `error`: fail with `rate_limited`. `wait`: answer once it is this message's turn; calls keep their order. Up to 8,192 may wait, and they fail after all if nothing moves for 30 s. Default: "error". */
   if_busy?: "error" | "wait";
-  /** false: the message is live only, like a cursor position, and no history keeps it. Default: true. */
+  /** false: no history keeps the message. It is still delivered in order, and can arrive up to two minutes old, so use `topic.signal` for cursors and typing. Default: true. */
   keep?: boolean;
   /** How long a queued message waits at most, in milliseconds. In mode `signed` at most 90 s, because signatures expire. null: as long as the history keeps it, or else 30 s. Default: null. */
   queue_ttl_ms?: number | null;
@@ -3767,7 +3782,7 @@ export interface TopicSendResult {
   message_id: string;
 }
 
-/** A member has sent live data. While this event waits to be read, a newer one replaces it. */
+/** A member has sent live data with `topic.signal`. It comes only after `topic.handle` with `signals`. While this event waits to be read, a newer one may replace it, and no `lagged` tells of that. */
 export interface TopicSignalEvent {
   type: "topic.signal";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -3778,7 +3793,7 @@ export interface TopicSignalEvent {
   person: string | null;
   /** The `key` of `topic.signal`. */
   key: string | null;
-  /** Counts the member's signals without a key, and apart from them those with one. */
+  /** Counts the member's signals without a key, and apart from them those with one. It begins again when the member restarts or resumes the topic, and wraps at 2^32. */
   number: number;
   /** For a repeated value, how long it had stood at the sender. */
   age_ms: number;
@@ -3792,7 +3807,7 @@ export interface TopicSignalParams {
   topic_id: string;
   /** At most 1,024 bytes, in standard base64 with padding. */
   payload_b64: string;
-  /** Only the newest signal with this key counts, and it arrives. null: sent once. Default: null. */
+  /** At most 64 bytes of UTF-8. A newer signal replaces an older one with this key, and the last one is repeated until it arrives, for up to 60 s. null: the signal is sent once. Default: null. */
   key?: string | null;
 }
 
@@ -3800,7 +3815,7 @@ export interface TopicSignalParams {
 export interface TopicSignalResult {
   /** How many other members listen. */
   listeners: number;
-  /** To how many of them the signal is on its way. */
+  /** To how many of them the signal is on its way. It is lower while they are being dialled, and above the rate or the upload cap. `topic.diagnose` names the other causes. */
   reached: number;
 }
 
@@ -4132,13 +4147,13 @@ export interface Methods {
   "state.delete": { params: StateKeyParams; result: StateSetResult };
   /** Read a page of this node's copy of a topic's shared state. */
   "state.list": { params: StateListParams; result: StateListResult };
-  /** Say which requests the application answers in a topic, and whether it accepts direct messages. */
+  /** Say which requests the application answers in a topic, and if it takes direct messages and signals. */
   "topic.handle": { params: TopicHandleParams; result: TopicHandleResult };
   /** Ask one member of a topic, which may be this node, and wait for its application's answer. */
   "topic.request": { params: TopicRequestParams; result: TopicRequestResult };
   /** Send a message to one member of a topic, as `topic.request` does. Nobody stores it. */
   "topic.send": { params: TopicSendParams; result: TopicSendResult };
-  /** Send live data, such as a cursor or a frame of voice, straight to the members that listen. */
+  /** Send live data, such as a cursor, "is typing" or a frame of voice, straight to the members that listen. */
   "topic.signal": { params: TopicSignalParams; result: TopicSignalResult };
   /** Answer a `topic.request` event, or confirm a `topic.direct` event. The first answer counts. */
   "topic.respond": { params: TopicRespondParams; result: TopicRespondResult };

@@ -1670,6 +1670,7 @@ class MetricsGetResult(TypedDict, total=False):
     connections: Required[ConnectionFigures]
     bootstrap: Required[BootstrapFigures]
     gossip: Required[GossipFigures]
+    signals: Required[SignalFigures]
     rpc: Required[RpcFigures]
     bandwidth: Required[BandwidthFigures]
     process: Required[ProcessFigures]
@@ -2347,6 +2348,19 @@ class ShutdownResult(TypedDict, total=False):
     """Number of queued messages that were never sent, because their topic had no neighbour."""
     storage_error: Required[str | None]
     """null: nothing remained to be saved. Otherwise the cause and its remedy, as text: the profile lacks the latest history, topics or peers."""
+
+class SignalFigures(TypedDict, total=False):
+    """Metrics for signals, summed over all current and former topics."""
+    sent: Required[int]
+    """Signals sent by the application."""
+    unreached: Required[int]
+    """The sum of `listeners` less `reached` over those signals."""
+    repeated: Required[int]
+    """Last values that were sent again to one listener, reliably."""
+    received: Required[int]
+    """Signals received and passed on as events."""
+    dropped: Required[int]
+    """Signals received from a peer above its rate limits, and dropped."""
 
 class SinkResult(TypedDict, total=False):
     """The result of publishing this node's addresses to one destination, such as the DHT."""
@@ -3307,7 +3321,7 @@ class TopicPublishParams(TypedDict, total=False):
     if_busy: Literal["error", "wait"]
     """What to do if messages are published faster than a limit or the neighbours allow. `error`: fail with `rate_limited`. `wait`: answer once it is this message's turn; calls keep their order. Up to 8,192 may wait, and they fail after all if nothing moves for 30 s."""
     keep: bool
-    """false: the message is live only, like a cursor position, and no history keeps it."""
+    """false: no history keeps the message. It is still delivered in order, and can arrive up to two minutes old, so use `topic.signal` for cursors and typing."""
     queue_ttl_ms: int | None
     """How long a queued message waits at most, in milliseconds. In mode `signed` at most 90 s, because signatures expire. null: as long as the history keeps it, or else 30 s."""
     confirm: bool
@@ -3496,7 +3510,7 @@ class TopicSendResult(TypedDict, total=False):
     """Id of the message, as in the member's `topic.direct`."""
 
 class TopicSignalEvent(EventHeader, total=False):
-    """A member has sent live data. While this event waits to be read, a newer one replaces it."""
+    """A member has sent live data with `topic.signal`. It comes only after `topic.handle` with `signals`. While this event waits to be read, a newer one may replace it, and no `lagged` tells of that."""
     type: Required[Literal["topic.signal"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -3507,7 +3521,7 @@ class TopicSignalEvent(EventHeader, total=False):
     key: Required[str | None]
     """The `key` of `topic.signal`."""
     number: Required[int]
-    """Counts the member's signals without a key, and apart from them those with one."""
+    """Counts the member's signals without a key, and apart from them those with one. It begins again when the member restarts or resumes the topic, and wraps at 2^32."""
     age_ms: Required[int]
     """For a repeated value, how long it had stood at the sender."""
     payload_b64: Required[str]
@@ -3520,14 +3534,14 @@ class TopicSignalParams(TypedDict, total=False):
     payload_b64: Required[str]
     """At most 1,024 bytes, in standard base64 with padding."""
     key: str | None
-    """Only the newest signal with this key counts, and it arrives. null: sent once."""
+    """At most 64 bytes of UTF-8. A newer signal replaces an older one with this key, and the last one is repeated until it arrives, for up to 60 s. null: the signal is sent once."""
 
 class TopicSignalResult(TypedDict, total=False):
     """Result of `topic.signal`. Nothing confirms that a signal has arrived."""
     listeners: Required[int]
     """How many other members listen."""
     reached: Required[int]
-    """To how many of them the signal is on its way."""
+    """To how many of them the signal is on its way. It is lower while they are being dialled, and above the rate or the upload cap. `topic.diagnose` names the other causes."""
 
 class TopicStateEvent(EventHeader, total=False):
     """A topic's state or neighbour count has changed. The event is sent at most once per second for each topic and carries the latest state."""
@@ -3997,7 +4011,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["topic.handle"], /, *, timeout_s: float = ..., **params: Unpack[TopicHandleParams]
     ) -> TopicHandleResult:
-        """Say which requests the application answers in a topic, and whether it accepts direct messages."""
+        """Say which requests the application answers in a topic, and if it takes direct messages and signals."""
     @overload
     def __call__(
         self, method: Literal["topic.request"], /, *, timeout_s: float = ..., **params: Unpack[TopicRequestParams]
@@ -4012,7 +4026,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["topic.signal"], /, *, timeout_s: float = ..., **params: Unpack[TopicSignalParams]
     ) -> TopicSignalResult:
-        """Send live data, such as a cursor or a frame of voice, straight to the members that listen."""
+        """Send live data, such as a cursor, 'is typing' or a frame of voice, straight to the members that listen."""
     @overload
     def __call__(
         self, method: Literal["topic.respond"], /, *, timeout_s: float = ..., **params: Unpack[TopicRespondParams]
@@ -4504,7 +4518,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["topic.handle"], /, *, timeout_s: float = ..., **params: Unpack[TopicHandleParams]
     ) -> TopicHandleResult:
-        """Say which requests the application answers in a topic, and whether it accepts direct messages."""
+        """Say which requests the application answers in a topic, and if it takes direct messages and signals."""
     @overload
     async def __call__(
         self, method: Literal["topic.request"], /, *, timeout_s: float = ..., **params: Unpack[TopicRequestParams]
@@ -4519,7 +4533,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["topic.signal"], /, *, timeout_s: float = ..., **params: Unpack[TopicSignalParams]
     ) -> TopicSignalResult:
-        """Send live data, such as a cursor or a frame of voice, straight to the members that listen."""
+        """Send live data, such as a cursor, 'is typing' or a frame of voice, straight to the members that listen."""
     @overload
     async def __call__(
         self, method: Literal["topic.respond"], /, *, timeout_s: float = ..., **params: Unpack[TopicRespondParams]

@@ -159,6 +159,16 @@ class GossipFigures(Struct):
     prunes: Annotated[int, counter("Times that a neighbour was asked to send only the ids of new messages.")]
 
 
+class SignalFigures(Struct):
+    """Metrics for signals, summed over all current and former topics."""
+
+    sent: Annotated[int, counter("Signals sent by the application.")]
+    unreached: Annotated[int, counter("The sum of `listeners` less `reached` over those signals.")]
+    repeated: Annotated[int, counter("Last values that were sent again to one listener, reliably.")]
+    received: Annotated[int, counter("Signals received and passed on as events.")]
+    dropped: Annotated[int, counter("Signals received from a peer above its rate limits, and dropped.")]
+
+
 class RpcFigures(Struct):
     """Metrics for the JSON-RPC connection between the application and the sidecar."""
 
@@ -242,6 +252,7 @@ class Figures(Struct):
     connections: ConnectionFigures
     bootstrap: BootstrapFigures
     gossip: GossipFigures
+    signals: SignalFigures
     rpc: RpcFigures
     bandwidth: BandwidthFigures
     process: ProcessFigures

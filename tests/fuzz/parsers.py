@@ -23,6 +23,7 @@ from kukuri_sidecar.wire.mutable_item import MutableItem
 from kukuri_sidecar.wire.pkarr_roster import decode_slots
 from kukuri_sidecar.wire.reconcile import decode_reconcile
 from kukuri_sidecar.wire.relay_url import canonical_relay_url
+from kukuri_sidecar.wire import signals
 from kukuri_sidecar.wire.requests import decode_note
 from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_keys
 from kukuri_sidecar.wire.state import open_item, parse_write
@@ -46,6 +47,14 @@ def _state(data: bytes) -> None:
 
 def _enrolment(data: bytes) -> None:
     assert data.startswith(encode_request(decode_request(data)))
+
+
+def _signal(data: bytes) -> None:
+    age_ms, whole = signals.split_repeat(data)
+    value = signals.decode_value(whole)
+    again = signals.MAGIC + signals.tag_of(whole) + signals.encode_value(value)
+    assert signals.encode_repeat(age_ms, again) == data
+    assert len(data) <= signals.MAX_REPEAT_BYTES
 
 
 def _decoder(decode: Callable[[bytes], object]) -> Target:
@@ -111,6 +120,7 @@ PARSERS: dict[str, Target] = {
         "enrolment": _decoder(_enrolment),
         "direct": _decoder(decode_direct),
         "requests": _decoder(decode_note),
+        "signals": _decoder(_signal),
         "history": _decoder(decode_history),
         "reconcile": _decoder(decode_reconcile),
         "state": _decoder(_state),

@@ -23,7 +23,7 @@ from kits.quic_packets import client_initial, crypto
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.rooms.backup.archive import Member, packed
 from kukuri_sidecar.rpc.methods import METHODS
-from kukuri_sidecar.wire import delivery, direct, reconcile, requests, room_files
+from kukuri_sidecar.wire import delivery, direct, reconcile, requests, room_files, signals
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.bao import LAST_CHUNK
@@ -129,6 +129,10 @@ SEEDS = {
     "requests": [
         requests.encode_note(requests.MemberNote(kind, bytes(16), bytes(16), 4096, 1, name, b"hello"))
         for kind, name in ((requests.NoteKind.REQUEST, "quote"), (requests.NoteKind.ANSWER, ""))
+    ],
+    "signals": [
+        signals.encode_repeat(7, signals.MAGIC + bytes(8) + signals.encode_value(value))
+        for value in (signals.LiveValue(1, 2, "", b"frame"), signals.LiveValue(1, 2, "clé", b"{}"))
     ],
     "enrolment": [b"\0" + bytes(32), b"\1" + bytes(range(96)), b"\2" + bytes(40), b"\3" + bytes(80)],
     "direct": [

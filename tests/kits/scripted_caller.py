@@ -6,11 +6,14 @@ from collections import defaultdict
 from contextlib import closing
 
 from kukuri_sidecar.node.peers.protocols import StreamHandler
+from kukuri_sidecar.proto.presence.records import LASTING_S, Signer
 from kukuri_sidecar.rooms.blobs.constants import ALPN as BLOBS_ALPN
 from kukuri_sidecar.rooms.blobs.streams import Channel, StreamBroken
 from kukuri_sidecar.rooms.room_files.constants import ALPN as FILES_ALPN
 from kukuri_sidecar.rooms.room_files.constants import FILES_STREAM
-from kukuri_sidecar.wire import gossip_messages, group_log, room_files, streams
+from kukuri_sidecar.wire import gossip_messages, group_log, room_files, signals, streams
+from kukuri_sidecar.wire.access import SharedKeyAccess
+from kukuri_sidecar.wire.delivery import Present, encode_delivery
 from kukuri_sidecar.wire.blob_request import Get, encode_get
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
@@ -58,6 +61,8 @@ class Caller(StreamHandler):
         self.laptop, self.id = laptop, EndpointId.from_hex(laptop.id)
         self.heard = defaultdict(list)  # The frames of the called device, by their stream's header.
         self._peers = laptop.sidecar.node.peers
+        self._peers.serve_notes(signals.MAGIC, lambda _, data: self.heard[signals.STREAM].append(data))
+        self.access = None  # That of a group, if it has been a member.
         self.use(secret)
 
     def use(self, secret):
@@ -66,7 +71,7 @@ class Caller(StreamHandler):
 
     async def turn_to(self, device):
         self._other, self._topic = EndpointId.from_hex(device.laptop.id), topic_of(device)
-        for header in (self._topic.topic_id, FILES_STREAM):
+        for header in (self._topic.topic_id, FILES_STREAM, signals.STREAM):
             self._peers.links.serve(header, self)
         await self.laptop.call("peer.connect", peer=device.laptop.sidecar.node.own_ticket())
 
@@ -104,6 +109,24 @@ class Caller(StreamHandler):
         with self.laptop._running():
             join = gossip_messages.Join(self.laptop.sidecar.node.local.peer_data())
         await self.write(header, *bodies, gossip_messages.encode(join))
+
+    async def listen(self):
+        """Ask for signals, in a record that is signed with whatever it has."""
+        context = self.laptop.sidecar.node.context
+        access = self.access or SharedKeyAccess(self.keys)
+        access.topic_id = self._topic.topic_id
+        signer = Signer(access, context.secret, context.rng, context.wall_ms)
+        signer.listens = True
+        with self.laptop._running():
+            record = Present(((LASTING_S, signer.sign(b"{}", LASTING_S, 0).content),))
+        await self.write(self._topic.topic_id, *encode_delivery(record, 4_096))
+
+    async def signal(self, encoded):
+        """Send an encoded value behind its tag, as a datagram and on the stream."""
+        tag = member_tag(self._topic.topic_id, self.keys, self.id, self._other)[: signals.TAG_BYTES]
+        with self.laptop._running():
+            self._peers.connection(self._other).send_note(signals.MAGIC + tag + encoded)
+        await self.write(signals.STREAM, signals.encode_repeat(0, signals.MAGIC + tag + encoded))
 
     async def references(self, after=0):
         self.heard.pop(FILES_STREAM, None)

@@ -101,14 +101,15 @@ OF_ONE = """
     proto.quic.limits.max_datagram_bytes
     proto.quic.limits.max_half_open_per_ip proto.quic.limits.max_stream_backlog_bytes
     proto.quic.limits.max_unread_streams proto.quic.rpk.MAX_DATAGRAM_FRAME_BYTES rpc.dispatch.MAX_BATCH
-    rpc.feed.MAX_PASSIVE_BYTES
+    rpc.feed.MAX_PASSIVE_BYTES rpc.waiting_signals.MAX_SIGNALS rpc.waiting_signals.MAX_FRAMES
+    proto.signals.MAX_KEYS
     proto.quic.migration.MAX_PROBED proto.quic.migration.MAX_RESPONSES proto.quic.multipath.MAX_ANNOUNCED
 """
 """Limits per message, connection, lookup, search, file or server; `fill` reports the number of those."""
 
 KEPT_FULL = """
     node.peers.narrow_paths.MAX_ADDRESSES net.source_addresses.MAX_PEERS
-    rooms.shared_state.layouts.MAX_LAYOUT_BYTES
+    rooms.shared_state.layouts.MAX_LAYOUT_BYTES rooms.signals.limits.MAX_SENDERS
     node.storage.writer.MAX_READ_FILES proto.quic.endpoint.MAX_UNREACHED
     node.storage.writer.MAX_OPEN_FILES node.peers.address_book.MAX_PEERS node.peers.records.MAX_RECORDS
     node.peers.address_book.MAX_STRANGERS node.topics.remembered.MAX_MEMBERS_PER_TOPIC

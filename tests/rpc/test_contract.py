@@ -96,6 +96,7 @@ SCENARIO: list[tuple[str, Json]] = [
         {"topic_id": TOPIC, "endpoint_id": PEER, "name": "a", "payload_b64": "", "timeout_ms": 1},
     ),
     ("topic.send", {"topic_id": TOPIC, "endpoint_id": PEER, "payload_b64": "", "timeout_ms": 1}),
+    ("topic.signal", {"topic_id": TOPIC, "key": "cursor", "payload_b64": ""}),
     ("topic.respond", {"request_id": "00"}),
     ("topic.cancel", {"topic_id": TOPIC, "label": "a"}),
     ("blob.add", {"data_b64": "aGVsbG8="}),
@@ -166,7 +167,7 @@ FAILS |= {"group.enrol", "group.set_read_only", "group.unhide", "group.approve",
 FAILS |= {"blob.write", "group.revert", "group.send_private", "profile.backup", "profile.restore"}
 FAILS |= {"topic.request", "topic.send", "group.withdraw", "group.set_role", "group.remove", "group.confirm"}
 FAILS |= {"topic.edit", "topic.react", "account.join", "account.unlock", "account.remove", "account.fetch"}
-FAILS |= {"account.finish_move", "account.forget"}
+FAILS |= {"account.finish_move", "account.forget", "topic.signal"}
 OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
 QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour
 

@@ -97,3 +97,10 @@ def test_a_node_without_an_account_imports_none_of_its_rules() -> None:
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, env=ENV)
     ours = {name.removeprefix("kukuri_sidecar.") for name in run.stdout.split() if "account" in name}
     assert ours == {"events.account", "rpc.methods.account", "rooms.account", "rooms.account.service"}
+
+
+def test_a_node_without_signals_imports_only_their_front() -> None:
+    code = f"{SERVE}; methods.load(); import sys, kukuri_sidecar.assembly.node; print(*sys.modules)"
+    run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, env=ENV)
+    ours = {one.split(".", 1)[1] for one in run.stdout.split() if "signals" in one and "kukuri" in one}
+    assert ours == {"rpc.methods.signals", "rooms.signals", "rooms.signals.service", "rooms.signals.limits"}

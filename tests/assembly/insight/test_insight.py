@@ -200,6 +200,22 @@ async def test_four_members_talk(fields: tuple[str, ...]) -> None:
         await until_moved(fields, *members, meanwhile=talk)
 
 
+@moves("signals.sent", "signals.unreached", "signals.repeated", "signals.received", "signals.dropped")
+async def test_more_signals_than_either_side_allows(fields: tuple[str, ...]) -> None:
+    async with running() as we, running(limits={"messages_per_s_per_peer": 100}) as they:
+        await they.node.topics.join(JoinRequest(TOPIC, None, (), Mode.SIGNED, None, presence=b"{}"))
+        await we.join(they.hint, mode=Mode.SIGNED)
+        they.node.signals.listen(they.node.topics.require(TOPIC), True)
+        topic = we.node.topics.require(TOPIC)
+        we.node.signals.send(topic, "cursor", b"here")
+
+        def flood() -> None:
+            for _ in range(10):
+                we.node.signals.send(topic, "", b"frame")
+
+        await until_moved(fields, we, they, meanwhile=flood)
+
+
 @moves("gossip.grafts")
 async def test_what_is_announced_and_does_not_come_is_asked_for(fields: tuple[str, ...]) -> None:
     async with running() as we, running() as they:

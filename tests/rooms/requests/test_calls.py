@@ -16,6 +16,7 @@ from kukuri_sidecar.rooms.requests import calls, limits, post, served
 from kukuri_sidecar.rooms.requests.calls import MemberCall
 from kukuri_sidecar.rooms.requests.desk import Handlers
 from kukuri_sidecar.rooms.requests.requests import Requests
+from kukuri_sidecar.rooms.signals.service import Signals
 from kukuri_sidecar.wire.direct import DirectStatus
 from kukuri_sidecar.wire.private_topic import TopicKeys
 from kukuri_sidecar.wire.requests import MemberNote, NoteKind, encode_note, member_tag
@@ -37,7 +38,7 @@ class Host:
     def __init__(self, node: Node) -> None:
         self.node, self.id = node, node.id
         self.got: list[Event] = []
-        self.requests = Requests(node.context, node.peers, node.topics)
+        self.requests = Requests(node.context, node.peers, node.topics, Signals(node.context, node.peers))
         self.requests.context.host.ask = self._hear
 
     def _hear(self, event: Event) -> bool:

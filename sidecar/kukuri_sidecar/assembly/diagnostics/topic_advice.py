@@ -169,6 +169,19 @@ TEXTS = {  # code: (message, remedy)
         "Messages wait on this device, as the connection or a member is slower than they are sent.",
         "Keep the app running, or send less. Check `bandwidth` if you have set it.",
     ),
+    "listeners_without_address": (
+        "Signals do not reach some members that listen, as this device knows no address of theirs.",
+        "Use a relay or a discovery source on all devices, or pass their tickets to `peer.connect`. "
+        "Messages still arrive, through other members.",
+    ),
+    "listeners_unreachable": (
+        "Signals do not reach some members that listen, as the connections to them have failed.",
+        "Check `relay.urls` and `max_peers` on both sides. Messages still arrive, through other members.",
+    ),
+    "too_many_listeners": (
+        "{count} members listen for signals, and a device sends to {most} at most.",
+        "Use `topic.publish` with `keep: false` in a room of this size.",
+    ),
     "messages_rejected": (
         "This device has just rejected a message, with the reason `{reason}`.",
         "Use the same `mode` and `max_message_bytes` on every device, and set their clocks.",

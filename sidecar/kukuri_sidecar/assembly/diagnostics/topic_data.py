@@ -11,10 +11,12 @@ from msgspec.structs import replace
 from kukuri_sidecar import __version__
 from kukuri_sidecar.assembly.diagnostics.topic_advice import Finding, finding
 from kukuri_sidecar.assembly.insight.insight import NodeView
+from kukuri_sidecar.errors import NoAddresses
 from kukuri_sidecar.node.topics.comparison import VERSION, Comparison
 from kukuri_sidecar.node.topics.mismatches import OLDEST_VERSION, dotted
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.rooms.replication.local_copy import LocalCopy
+from kukuri_sidecar.rooms.signals.limits import MAX_LISTENERS
 from kukuri_sidecar.wire.ids import EndpointId
 
 if TYPE_CHECKING:
@@ -91,6 +93,17 @@ def data_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
         for copy in copies:
             if peers := _not_saving(node, copy):
                 yield finding("not_saved", peers, what=_NOUNS[copy.SETTING])
+
+
+def signal_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
+    """Yield why listeners miss the signals of the last minute."""
+    if (part := node.signals.find(topic)) is None:
+        return
+    if part.sender.is_crowded:
+        yield finding("too_many_listeners", count=part.sender.listeners, most=MAX_LISTENERS)
+    for peer, error in part.sender.failures().items():
+        is_unknown = isinstance(error, NoAddresses)
+        yield finding("listeners_without_address" if is_unknown else "listeners_unreachable", [peer])
 
 
 def file_findings(files: Sequence[UnsentFile]) -> Iterator[Finding]:

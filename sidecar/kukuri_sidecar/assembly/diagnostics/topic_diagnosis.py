@@ -25,6 +25,7 @@ from kukuri_sidecar.assembly.diagnostics.topic_data import (
     copies_of,
     data_findings,
     is_overdue,
+    signal_findings,
     version_findings,
 )
 from kukuri_sidecar.assembly.diagnostics.topic_keepers import KeeperCheck
@@ -153,6 +154,7 @@ class TopicDiagnosis:
             yield from map(self._certain_finding, certain)
         else:
             yield from self._connection_findings()
+            yield from signal_findings(node, topic)
         if self.split_from:
             yield finding("persons_differ", self.split_from)
         if narrow := [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import copy
 from typing import Final, Protocol, cast
 
 import anyio
@@ -48,6 +49,7 @@ from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.latencies import Latencies
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.rooms.blobs.counters import HASHED
+from kukuri_sidecar.rooms.signals.service import Signals
 from kukuri_sidecar.wire.ticket import parse_peer
 
 # Bandwidth is averaged over this window: short enough to show a burst, long enough for a steady reading.
@@ -73,6 +75,7 @@ class NodeView(Surveyed, Protocol):
     rechecks: Rechecks
     rendezvous: Rendezvous
     knocks: Knocks
+    signals: Signals
 
 
 class Insight(Service):
@@ -299,6 +302,7 @@ class Insight(Service):
             ),
             bootstrap=self._bootstrap(),
             gossip=self._gossip(),
+            signals=copy(services.signals.figures),
             rpc=host.rpc,
             bandwidth=BandwidthFigures(
                 up_bytes_per_s=round(up), down_bytes_per_s=round(down), delayed=held.delayed, shed=held.shed

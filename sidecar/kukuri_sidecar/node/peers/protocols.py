@@ -19,6 +19,9 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 AlpnHandler = Callable[[Connection], ConnectionUser]
 """Returns the receiver of an admitted connection's events."""
 
+NoteHandler = Callable[[Connection, bytes], None]
+"""Takes the content of a QUIC DATAGRAM frame."""
+
 
 class StreamHandler:
     """Base class of the protocols on the gossip connection. Overriding each hook is optional."""

@@ -2,6 +2,7 @@
 
 Only the writer's own sidecar checks this, just before it signs. A receiver could judge only by the author's
 date, which would hide honest messages and stop no liar. What was signed before a ruling came is still sent.
+Signals have no date, so their receivers check too.
 """
 
 from __future__ import annotations
@@ -20,12 +21,15 @@ _ADMINS_ONLY = "only admins can post in this group: you can react, and write pri
 
 
 def restriction_of(group: Group) -> Restriction | None:
-    """Return the ruling that binds this device; read-only is the stricter one."""
-    if (own := group.own) is None:
-        return None
-    if group.rulings.is_read_only(own.person.key):
+    """Return the ruling that binds this device."""
+    return None if (own := group.own) is None else restriction_on(group, own.person.key)
+
+
+def restriction_on(group: Group, person: bytes) -> Restriction | None:
+    """Return the ruling that binds a person; read-only is the stricter one."""
+    if group.rulings.is_read_only(person):
         return "read_only"
-    return "admins_only" if group.rulings.admins_only and not group.roster.is_admin(own.person.key) else None
+    return "admins_only" if group.rulings.admins_only and not group.roster.is_admin(person) else None
 
 
 def require_allowed(group: Group, kind: WriteKind, receiver: bytes | None) -> None:

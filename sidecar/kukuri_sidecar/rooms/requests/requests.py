@@ -22,6 +22,7 @@ from kukuri_sidecar.rooms.requests.limits import (
     MAX_SERVED,
     MAX_SERVED_BYTES,
 )
+from kukuri_sidecar.rooms.signals.service import Signals
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 if TYPE_CHECKING:
@@ -34,9 +35,9 @@ REQUEST_STREAM = TopicId(b"kukuri-sidecar/requests/1".ljust(32, b"\0"))
 class Requests(Carrier):
     """Gives each topic a ``Desk``. Until a peer has proved to be a member, its frames must be small."""
 
-    def __init__(self, context: NodeContext, peers: PeerPool, topics: Topics) -> None:
+    def __init__(self, context: NodeContext, peers: PeerPool, topics: Topics, signals: Signals) -> None:
         super().__init__(context, peers, REQUEST_STREAM)
-        self.topics = topics
+        self.topics, self._signals = topics, signals
         self.desks: dict[TopicId, Desk] = {}  # Of the topics in which we are a member.
         self._exchange: Exchange | None = None
         self._inherited: dict[TopicId, dict[str, Handlers]] = {}
@@ -65,8 +66,10 @@ class Requests(Carrier):
         raise UnknownTopic("this topic is paused")
 
     def handle(self, topic_id: TopicId, owner: str, handlers: Handlers) -> None:
-        """Replace the handlers of an owner. Raises the errors of ``desk``, and LimitReached."""
-        self.desk(topic_id).set(owner, handlers)
+        """Replace the handlers of an owner. Raises the errors of ``desk``, and of ``Desk.set``."""
+        desk = self.desk(topic_id)
+        desk.set(owner, handlers)
+        self._signals.listen(desk.topic, desk.wants_signals)
         if self._exchange:
             self._exchange.served.offer_early()
 
@@ -122,6 +125,7 @@ class Requests(Carrier):
         if desk.is_member:
             self.desks[desk.topic.topic_id] = desk
             desk.owners = self._inherited.pop(desk.topic.topic_id, {})
+            self._signals.listen(desk.topic, desk.wants_signals)
         else:
             self.desks.pop(desk.topic.topic_id, None)
         if self._exchange:

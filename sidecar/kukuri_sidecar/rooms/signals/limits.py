@@ -1,0 +1,4 @@
+"""The bounds of signals that the service reports. All are ours."""
+
+MAX_LISTENERS = 32  # This leaves room in a pool of 50, and cursors at 30 a second fit 1 Mbit/s.
+MAX_SENDERS = 256  # The tags, rates and last numbers of so many peers are remembered.
