@@ -12,7 +12,7 @@ from functools import cache
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded
-from kukuri_sidecar.wire import bencode, hpke
+from kukuri_sidecar.wire import bencode, hpke, signals
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.delivery import decode_delivery
 from kukuri_sidecar.wire.direct import decode_direct
@@ -23,7 +23,6 @@ from kukuri_sidecar.wire.mutable_item import MutableItem
 from kukuri_sidecar.wire.pkarr_roster import decode_slots
 from kukuri_sidecar.wire.reconcile import decode_reconcile
 from kukuri_sidecar.wire.relay_url import canonical_relay_url
-from kukuri_sidecar.wire import signals
 from kukuri_sidecar.wire.requests import decode_note
 from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_keys
 from kukuri_sidecar.wire.state import open_item, parse_write

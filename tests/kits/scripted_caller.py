@@ -13,10 +13,10 @@ from kukuri_sidecar.rooms.room_files.constants import ALPN as FILES_ALPN
 from kukuri_sidecar.rooms.room_files.constants import FILES_STREAM
 from kukuri_sidecar.wire import gossip_messages, group_log, room_files, signals, streams
 from kukuri_sidecar.wire.access import SharedKeyAccess
-from kukuri_sidecar.wire.delivery import Present, encode_delivery
 from kukuri_sidecar.wire.blob_request import Get, encode_get
+from kukuri_sidecar.wire.delivery import Present, encode_delivery
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from kukuri_sidecar.wire.private_topic import TopicKeys
+from kukuri_sidecar.wire.private_topic import KEY_BYTES, TopicKeys
 from kukuri_sidecar.wire.requests import MemberNote, NoteKind, encode_note, member_tag
 from sim.family import start
 from sim.timeline import Device
@@ -113,7 +113,8 @@ class Caller(StreamHandler):
     async def listen(self):
         """Ask for signals, in a record that is signed with whatever it has."""
         context = self.laptop.sidecar.node.context
-        access = self.access or SharedKeyAccess(self.keys)
+        keys = TopicKeys(self.keys.secret[-KEY_BYTES:])  # A keeper has only its access key to try.
+        access = self.access or SharedKeyAccess(keys)
         access.topic_id = self._topic.topic_id
         signer = Signer(access, context.secret, context.rng, context.wall_ms)
         signer.listens = True

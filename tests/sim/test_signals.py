@@ -1,10 +1,10 @@
 """Signals between whole nodes. ``test_admission.py`` has those of callers who ignore the rules."""
 
 from asyncio import sleep
-from base64 import b64encode
 from functools import partial
 
 import pytest
+from msgspec.structs import replace
 
 from kits.named_rows import table
 from kits.scripted_caller import Caller, private_room, topic_of
@@ -24,14 +24,15 @@ from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.signals import KEEP_S, MAX_KEYS
 from kukuri_sidecar.rooms.signals import sender
 from kukuri_sidecar.wire import signals as wire
+from kukuri_sidecar.wire.addr import HostPort
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
-from sim.family import founder, guest, send, start
+from sim.family import founder, send, start
 from sim.timeline import Device
 from sim.town.internet import Line
 from sim.town.laptop import SHUTDOWN_S, Sidecar
 from sim.town.stories import WAYS
-from sim.town.system import OURS, released_program
+from sim.town.system import released_program
 from sim.town.town import in_town
 
 
@@ -221,6 +222,7 @@ async def test_a_listener_goes_on_under_a_new_identity(town):
     await signal(ada, b"here", "cursor")
     await heard(ada), await heard(ben)
     laptop = ben.laptop
+    node(ben).opened = replace(node(ben).opened, identity="created")  # The town's hosts supply their keys.
     with laptop._running():
         successor = await rotate_identity(node(ben), SecretKey(town.rng.randbytes(32)), SHUTDOWN_S)
     await laptop.kill()
@@ -338,15 +340,6 @@ async def test_one_listener_too_many_fails_the_call_in_a_private_room(town, two_
     assert await signal(ada, b"") == (2, 2)
 
 
-async def far_listener(town, inviter):
-    """Return a listener with one neighbour."""
-    device = Device(await town.laptop(WAYS["no DHT"] | WAYS["no relay"], router="none").start())
-    device.topic_id = await device.laptop.join(**await inviter.laptop.invite(inviter.topic_id))
-    await sleep(2)
-    await listen(device)
-    return device
-
-
 @in_town
 async def test_strangers_cannot_switch_off_a_public_topics_signals(town, two_places):
     ada, ben, cem = await room(town, 2, kind="public")
@@ -368,39 +361,89 @@ async def test_strangers_cannot_switch_off_a_public_topics_signals(town, two_pla
     assert await served() == [ben, eve]
 
 
-@table(
-    "code, forgets",
-    {"no address": ("listeners_without_address", True), "no answer": ("listeners_unreachable", False)},
-)
+async def crowd(town, count):
+    """Return a public topic's sender and listeners, with few neighbours and no discovery or relay."""
+    config = WAYS["no DHT"] | WAYS["no relay"] | WAYS["no pkarr"] | {"gossip": {"active_view": 3}}
+    devices, how = [], {"topic": "square"}
+    for _ in range(1 + count):
+        device = Device(await town.laptop(config, router="none").start())
+        await sleep(0.2)
+        device.topic_id = await device.laptop.join(**how, remember=None)
+        await device.call("topic.handle", signals=True)
+        devices.append(device)
+        how = await device.laptop.invite(device.topic_id)
+    await sleep(3)
+    return devices
+
+
+def lose_addresses(ada, listeners, count):
+    """Return listeners that Ada has no connection to and no address of."""
+    far = [one for one in listeners if not node(ada).peers.connection(id_of(one))][:count]
+    for one in far:
+        node(ada).peers.book.forget(id_of(one))
+    return far
+
+
+async def reached_of(ada, listeners, after_s):
+    """Return who gets a signal once the dials have ended."""
+    await signal(ada, b"")
+    await sleep(after_s)
+    for one in listeners:
+        signals(one)
+    result = await signal(ada, b"")
+    await sleep(0.2)
+    reached = {one.laptop.id for one in listeners if signals(one)}
+    assert result == (len(listeners), len(reached))
+    return reached
+
+
+@pytest.mark.parametrize("count", [8, pytest.param(32, marks=pytest.mark.long)])
 @in_town
-async def test_a_listener_that_cannot_be_dialled_is_told_of_and_gives_up_its_place(town, code, forgets):
-    raise NotImplementedError
+async def test_the_diagnosis_names_each_listener_that_is_not_reached(town, count):
+    ada, *listeners = await crowd(town, count)
+    unknown, moved = lose_addresses(ada, listeners, 2)
+    node(ada).peers.book.learn(id_of(moved), [HostPort(moved.laptop.ip, 9)], "ticket")
+    missed = {one.laptop.id for one in listeners} - await reached_of(ada, listeners, 15)
+    found = await findings(ada)
+    assert unknown.laptop.id in found["listeners_without_address"]
+    assert found["listeners_unreachable"] == [moved.laptop.id]
+    assert {*found["listeners_without_address"], moved.laptop.id} == missed
+    limits = (await ada.laptop.call("metrics.get"))["limits"]
+    assert limits["signal_listeners"] == {"used": count, "max": 32}
+
+    await ada.laptop.call("peer.connect", peer=node(unknown).own_ticket())
+    assert unknown.laptop.id in await reached_of(ada, listeners, 0.2)
+    assert not any(unknown.laptop.id in peers for peers in (await findings(ada)).values())
+
+
+@in_town
+async def test_in_a_crowd_neighbours_come_first_and_the_unreachable_give_up_their_places(town, monkeypatch):
+    monkeypatch.setattr(sender, "MAX_LISTENERS", 4)
+    ada, *listeners = await crowd(town, 8)
+    *_, known = lose_addresses(ada, listeners, 8)
+    node(ada).peers.book.learn(
+        id_of(known), [HostPort(known.laptop.ip, node(known).endpoint.bound[0].port)], "ticket"
+    )
+    reached = await reached_of(ada, listeners, 8)
+    assert len(reached) == 4
+    assert ada.laptop.neighbors(ada.topic_id) <= reached
 
 
 # --- who is left out ---------------------------------------------------------------------------------------
 
 
-@table(
-    "method, params, fails",
-    {
-        "read-only": ("group.set_read_only", {"read_only": True}, True),
-        "only admins post": ("group.set_admins_only", {"admins_only": True}, True),
-        "hidden": ("group.hide", {}, False),
-    },
-)
+@pytest.mark.parametrize("ruling", ["read_only", "admins_only"])
 @in_town
-async def test_a_ruling_stops_a_members_signals_also_if_its_app_ignores_that(
-    town, monkeypatch, method, params, fails
-):
+async def test_a_ruling_stops_a_members_signals_also_if_its_app_ignores_that(town, monkeypatch, ruling):
     ada, ben = await room(town, kind="group")
     await listen(ada)
     await signal(ben, b"before")
     assert await heard(ada) == [b"before"]
-    await ada.call(method, **params, **({} if "admins" in method else {"endpoint_id": ben.laptop.id}))
+    whom = {"endpoint_id": ben.laptop.id} if ruling == "read_only" else {}
+    await ada.call(f"group.set_{ruling}", **whom, **{ruling: True})
     await sleep(2)
-    if fails:
-        with pytest.raises(NotPermitted):
-            await signal(ben, b"")
+    with pytest.raises(NotPermitted):
+        await signal(ben, b"")
     monkeypatch.setattr(restrictions, "require_allowed", lambda *_: None)
     monkeypatch.setattr(GroupAccess, "is_restricted", False)
     await sleep(2)
@@ -423,15 +466,18 @@ async def test_a_refused_or_blocked_peer_neither_gets_nor_gives(town, choice):
     assert {b"secret", b"spam"} <= {*await heard(ben)}
 
 
+@pytest.mark.parametrize("hides", [False, True])
 @in_town
-async def test_signals_stop_at_a_removal_that_is_still_being_saved(town):
+async def test_signals_stop_at_a_removal_that_is_still_being_saved(town, hides):
     ada, eve = await room(town, kind="group")
     await listen(ada)
     await signal(ada, b"before"), await signal(eve, b"before")
     assert await heard(ada) == await heard(eve) == [b"before"]
     with pytest.MonkeyPatch.context() as slow_disk:
         slow_disk.setattr(node(ada).disk.writer, "put", lambda job: town.loop.call_later(3, job()))
-        town.tasks.start_soon(partial(ada.call, "group.remove", endpoint_id=eve.laptop.id))
+        town.tasks.start_soon(
+            partial(ada.call, "group.remove", endpoint_id=eve.laptop.id, hide_messages=hides)
+        )
         await signal(ada, b"")  # The listeners are reviewed now, and then not for a while.
         await sleep(0.01)
         for step in range(10):
@@ -441,7 +487,7 @@ async def test_signals_stop_at_a_removal_that_is_still_being_saved(town):
         assert b"after" not in await heard(ada, 0) + await heard(eve, 0)
     await sleep(8)
     assert await signal(ada, b"") == (0, 0)
-    with pytest.raises(SidecarError, match="removed"):
+    with pytest.raises(SidecarError, match="no longer in the group"):
         await signal(eve, b"")
 
 
@@ -501,8 +547,9 @@ async def test_a_member_with_the_last_release_is_undisturbed(town, kind):
     assert [one for one in old.laptop.events if one.__struct_config__.tag == "topic.member"] == []
 
     # After a downgrade, the record with the bit is still about for a moment.
-    listeners = {id_of(old): 1}
+    listeners, faults = {id_of(old): 1}, []
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(node(old).peers.reputation, "report", lambda *fault: faults.append(fault))
         patch.setattr(node(ada).signals.find(topic_of(ada))._presence, "listeners", lambda: listeners)
         for step in range(100):
             assert await signal(ada, bytes(10 * step), f"key {step % 9}") == (1, 1)
@@ -511,5 +558,4 @@ async def test_a_member_with_the_last_release_is_undisturbed(town, kind):
     await sleep(1)
     tags = [one.__struct_config__.tag for one in old.laptop.events]
     assert ("topic.message" in tags, "topic.neighbor_down" in tags) == (True, False)
-    (listed,) = (one for one in (await old.laptop.call("peer.list"))["peers"] if ada.laptop.id in one.values())
-    print(listed)
+    assert faults == []
