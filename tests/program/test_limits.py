@@ -102,7 +102,6 @@ OF_ONE = """
     proto.quic.limits.max_half_open_per_ip proto.quic.limits.max_stream_backlog_bytes
     proto.quic.limits.max_unread_streams proto.quic.rpk.MAX_DATAGRAM_FRAME_BYTES rpc.dispatch.MAX_BATCH
     rpc.feed.MAX_PASSIVE_BYTES rpc.waiting_signals.MAX_SIGNALS rpc.waiting_signals.MAX_FRAMES
-    proto.signals.MAX_KEYS
     proto.quic.migration.MAX_PROBED proto.quic.migration.MAX_RESPONSES proto.quic.multipath.MAX_ANNOUNCED
 """
 """Limits per message, connection, lookup, search, file or server; `fill` reports the number of those."""

@@ -10,7 +10,6 @@ from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.proto.signals import (
     BURST,
     KEEP_S,
-    MAX_KEYS,
     SETTLE_S,
     STALE_S,
     Inlet,
@@ -18,6 +17,7 @@ from kukuri_sidecar.proto.signals import (
     UploadShare,
     choose_listeners,
 )
+from kukuri_sidecar.rooms.signals.limits import MAX_KEYS
 from kukuri_sidecar.wire.signals import NUMBERS, LiveValue
 
 LAST = NUMBERS - 1
@@ -67,7 +67,7 @@ def test_who_gets_one_of_two_places(served, listeners, favoured, neighbors, chos
     },
 )
 def test_which_arrival_is_delivered(earlier, arrival, is_new):
-    inlet = Inlet()
+    inlet = Inlet(MAX_KEYS)
     assert all(inlet.is_new(LiveValue(*one, b"")) for one in earlier)
     assert inlet.is_new(LiveValue(*arrival, b"")) is is_new
 
@@ -94,7 +94,7 @@ def due(outlet, now, *, has_line=True):
 
 
 def test_a_value_is_repeated_once_for_each_record_and_connection_until_it_is_too_old():
-    outlet = Outlet(1)
+    outlet = Outlet(1, MAX_KEYS)
     outlet.listed({"ben": 1})
     for key, payload in (("a", b"old"), ("a", b"new"), ("", b"frame")):
         outlet.take(key, payload, 0, has_line=True)
@@ -112,7 +112,7 @@ def test_a_value_is_repeated_once_for_each_record_and_connection_until_it_is_too
 
 
 def test_keys_are_bounded_until_they_expire():
-    outlet = Outlet(1)
+    outlet = Outlet(1, MAX_KEYS)
     for key in (*map(str, range(MAX_KEYS)), "0", ""):
         outlet.take(key, b"", 0, has_line=True)
     with pytest.raises(LimitReached):
@@ -121,13 +121,13 @@ def test_keys_are_bounded_until_they_expire():
 
 
 def test_keys_cannot_use_up_the_rate_of_frames():
-    outlet = Outlet(1)
+    outlet = Outlet(1, MAX_KEYS)
     for key in ("a", ""):
         assert sum(outlet.take(key, b"", 0, has_line=True)[1] for _ in range(BURST + 1)) == BURST
 
 
 def test_above_the_rate_every_key_still_moves():
-    outlet, moves = Outlet(1), Counter()
+    outlet, moves = Outlet(1, MAX_KEYS), Counter()
     outlet.listed({"ben": 1})
     for frame in range(300):
         for key in "abcdefghijklmnopqrst":

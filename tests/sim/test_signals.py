@@ -21,8 +21,9 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.proto.group import restrictions
 from kukuri_sidecar.proto.group.access import GroupAccess
-from kukuri_sidecar.proto.signals import KEEP_S, MAX_KEYS
+from kukuri_sidecar.proto.signals import KEEP_S
 from kukuri_sidecar.rooms.signals import sender
+from kukuri_sidecar.rooms.signals.limits import MAX_KEYS
 from kukuri_sidecar.wire import signals as wire
 from kukuri_sidecar.wire.addr import HostPort
 from kukuri_sidecar.wire.ids import EndpointId
@@ -364,6 +365,7 @@ async def test_strangers_cannot_switch_off_a_public_topics_signals(town, two_pla
 async def crowd(town, count):
     """Return a public topic's sender and listeners, with few neighbours and no discovery or relay."""
     config = WAYS["no DHT"] | WAYS["no relay"] | WAYS["no pkarr"] | {"gossip": {"active_view": 3}}
+    config |= {"connect": {"timeout_ms": 1_000}}
     devices, how = [], {"topic": "square"}
     for _ in range(1 + count):
         device = Device(await town.laptop(config, router="none").start())
@@ -376,9 +378,9 @@ async def crowd(town, count):
     return devices
 
 
-def lose_addresses(ada, listeners, count):
+def lose_addresses(ada, listeners):
     """Return listeners that Ada has no connection to and no address of."""
-    far = [one for one in listeners if not node(ada).peers.connection(id_of(one))][:count]
+    far = [one for one in listeners if not node(ada).peers.connection(id_of(one))]
     for one in far:
         node(ada).peers.book.forget(id_of(one))
     return far
@@ -401,13 +403,13 @@ async def reached_of(ada, listeners, after_s):
 @in_town
 async def test_the_diagnosis_names_each_listener_that_is_not_reached(town, count):
     ada, *listeners = await crowd(town, count)
-    unknown, moved = lose_addresses(ada, listeners, 2)
+    *_, moved = lose_addresses(ada, listeners)  # Gossip may bring some of them back.
     node(ada).peers.book.learn(id_of(moved), [HostPort(moved.laptop.ip, 9)], "ticket")
-    missed = {one.laptop.id for one in listeners} - await reached_of(ada, listeners, 15)
+    missed = {one.laptop.id for one in listeners} - await reached_of(ada, listeners, 2.5)
     found = await findings(ada)
-    assert unknown.laptop.id in found["listeners_without_address"]
     assert found["listeners_unreachable"] == [moved.laptop.id]
-    assert {*found["listeners_without_address"], moved.laptop.id} == missed
+    assert {*found["listeners_without_address"]} == missed - {moved.laptop.id}
+    unknown = next(one for one in listeners if one.laptop.id in found["listeners_without_address"])
     limits = (await ada.laptop.call("metrics.get"))["limits"]
     assert limits["signal_listeners"] == {"used": count, "max": 32}
 
@@ -420,11 +422,11 @@ async def test_the_diagnosis_names_each_listener_that_is_not_reached(town, count
 async def test_in_a_crowd_neighbours_come_first_and_the_unreachable_give_up_their_places(town, monkeypatch):
     monkeypatch.setattr(sender, "MAX_LISTENERS", 4)
     ada, *listeners = await crowd(town, 8)
-    *_, known = lose_addresses(ada, listeners, 8)
+    *_, known = lose_addresses(ada, listeners)
     node(ada).peers.book.learn(
         id_of(known), [HostPort(known.laptop.ip, node(known).endpoint.bound[0].port)], "ticket"
     )
-    reached = await reached_of(ada, listeners, 8)
+    reached = await reached_of(ada, listeners, 4)
     assert len(reached) == 4
     assert ada.laptop.neighbors(ada.topic_id) <= reached
 
@@ -537,7 +539,7 @@ async def test_only_a_members_malformed_signal_counts_against_it(town):
 @pytest.mark.parametrize("kind", ["public", "group"])
 @in_town
 async def test_a_member_with_the_last_release_is_undisturbed(town, kind):
-    ada, ben = await room(town, kind=kind)
+    ada, _ = await room(town, kind=kind)
     old = await join(town, ada, program=released_program())
     old.laptop.events.clear()
     await listen(ada)

@@ -13,7 +13,7 @@ from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.presence import Presence
 from kukuri_sidecar.node.topics.topic import Part, Topic
 from kukuri_sidecar.proto.signals import Inlet
-from kukuri_sidecar.rooms.signals.limits import MAX_SENDERS
+from kukuri_sidecar.rooms.signals.limits import MAX_KEYS, MAX_SENDERS
 from kukuri_sidecar.rooms.signals.sender import Sender
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.signals import MAX_PAYLOAD_BYTES, LiveValue
@@ -79,7 +79,7 @@ class TopicSignals(Part):
 
     def receive(self, peer: EndpointId, value: LiveValue, age_ms: int) -> bool:
         """Pass a signal to the host, unless it is outdated; return whether it was passed."""
-        inlet = self._inlets.renew(peer, self._inlets.get(peer) or Inlet())
+        inlet = self._inlets.renew(peer, self._inlets.get(peer) or Inlet(MAX_KEYS))
         if not inlet.is_new(value):
             return False
         topic = self.topic

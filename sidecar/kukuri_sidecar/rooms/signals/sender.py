@@ -13,7 +13,7 @@ from kukuri_sidecar.node.topics.admission import is_entitled
 from kukuri_sidecar.node.topics.presence import Presence
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.signals import KEEP_S, SETTLE_S, STALE_S, Outlet, UploadShare, choose_listeners
-from kukuri_sidecar.rooms.signals.limits import MAX_LISTENERS
+from kukuri_sidecar.rooms.signals.limits import MAX_KEYS, MAX_LISTENERS
 from kukuri_sidecar.wire import signals as wire
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.requests import member_tag
@@ -42,6 +42,11 @@ class Sender:
     def is_crowded(self) -> bool:
         """Whether more members listen than have a place."""
         return self.listeners > MAX_LISTENERS
+
+    @property
+    def keys(self) -> int:
+        """How many of our keys have a value."""
+        return self._outlet.keys
 
     def failures(self) -> dict[EndpointId, SidecarError]:
         """Return the listeners that have a place, but whose last dial has failed."""
@@ -87,7 +92,7 @@ class Sender:
         return self.is_crowded and self._topic.keys is not None
 
     def _new_outlet(self) -> Outlet:
-        return Outlet(self._topic.context.rng.getrandbits(32))
+        return Outlet(self._topic.context.rng.getrandbits(32), MAX_KEYS)
 
     def _may_get(self, peer: EndpointId) -> bool:
         """Each signal asks this, as the parts hear of a removal only once it is saved."""

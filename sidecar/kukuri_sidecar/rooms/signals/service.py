@@ -10,7 +10,7 @@ from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.rooms.signals.limits import MAX_LISTENERS
+from kukuri_sidecar.rooms.signals.limits import MAX_KEYS, MAX_LISTENERS
 
 if TYPE_CHECKING:
     from kukuri_sidecar.rooms.signals.exchange import Exchange
@@ -49,9 +49,12 @@ class Signals(Service):
             self._exchange.configure(config)
 
     def fill(self) -> Fill:
-        """Report the topic with the most listeners."""
+        """Report the topics with the most listeners and keys."""
         parts = self._exchange.open.values() if self._exchange else ()
-        return {"signal_listeners": (max((one.sender.listeners for one in parts), default=0), MAX_LISTENERS)}
+        return {
+            "signal_listeners": (max((one.sender.listeners for one in parts), default=0), MAX_LISTENERS),
+            "signal_keys": (max((one.sender.keys for one in parts), default=0), MAX_KEYS),
+        }
 
     def observable(self) -> Sequence[str]:
         """Say what signals reveal, if there have been any."""
