@@ -475,19 +475,18 @@ async def test_signals_stop_at_a_removal_that_is_still_being_saved(town, hides):
     await listen(ada)
     await signal(ada, b"before"), await signal(eve, b"before")
     assert await heard(ada) == await heard(eve) == [b"before"]
+    await sleep(0.2)  # The removal must fall between two reviews of the listeners.
     with pytest.MonkeyPatch.context() as slow_disk:
         slow_disk.setattr(node(ada).disk.writer, "put", lambda job: town.loop.call_later(3, job()))
         town.tasks.start_soon(
             partial(ada.call, "group.remove", endpoint_id=eve.laptop.id, hide_messages=hides)
         )
-        await signal(ada, b"")  # The listeners are reviewed now, and then not for a while.
         await sleep(0.01)
         for step in range(10):
             await signal(ada, b"after", "cursor")
             await signal(eve, b"after", f"key {step}")
             await sleep(0.15)
-        assert b"after" not in await heard(ada, 0) + await heard(eve, 0)
-    await sleep(8)
+    assert await heard(ada, 8) == await heard(eve) == []
     assert await signal(ada, b"") == (0, 0)
     with pytest.raises(SidecarError, match="no longer in the group"):
         await signal(eve, b"")
