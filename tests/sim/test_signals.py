@@ -476,6 +476,8 @@ async def test_signals_stop_at_a_removal_that_is_still_being_saved(town, hides):
     await signal(ada, b"before"), await signal(eve, b"before")
     assert await heard(ada) == await heard(eve) == [b"before"]
     await sleep(0.2)  # The removal must fall between two reviews of the listeners.
+    part = node(ada).signals.find(topic_of(ada))
+    part._presence.on_records.disconnect(part.sender.review_soon)  # Presence notices only a lost neighbour.
     with pytest.MonkeyPatch.context() as slow_disk:
         slow_disk.setattr(node(ada).disk.writer, "put", lambda job: town.loop.call_later(3, job()))
         town.tasks.start_soon(
