@@ -12,7 +12,7 @@ from functools import cache
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded
-from kukuri_sidecar.wire import bencode, hpke
+from kukuri_sidecar.wire import bencode, hpke, signals
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.delivery import decode_delivery
 from kukuri_sidecar.wire.direct import decode_direct
@@ -46,6 +46,14 @@ def _state(data: bytes) -> None:
 
 def _enrolment(data: bytes) -> None:
     assert data.startswith(encode_request(decode_request(data)))
+
+
+def _signal(data: bytes) -> None:
+    age_ms, whole = signals.split_repeat(data)
+    value = signals.decode_value(whole)
+    again = signals.MAGIC + signals.tag_of(whole) + signals.encode_value(value)
+    assert signals.encode_repeat(age_ms, again) == data
+    assert len(data) <= signals.MAX_REPEAT_BYTES
 
 
 def _decoder(decode: Callable[[bytes], object]) -> Target:
@@ -111,6 +119,7 @@ PARSERS: dict[str, Target] = {
         "enrolment": _decoder(_enrolment),
         "direct": _decoder(decode_direct),
         "requests": _decoder(decode_note),
+        "signals": _decoder(_signal),
         "history": _decoder(decode_history),
         "reconcile": _decoder(decode_reconcile),
         "state": _decoder(_state),
