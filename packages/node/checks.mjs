@@ -4,11 +4,12 @@ import { hotUpdates, reloadIfUpdated } from "./page/hot_update.mjs";
 import { decode, isTable } from "./payload.mjs";
 import { warn } from "./warnings.mjs";
 
-/** @import { RoomEntry, RoomMessage, StandardSchema } from "./rooms.d.cts" */
-/** @typedef {{ messages?: StandardSchema, state?: [prefix: string, schema: StandardSchema][] }} Schemas */
+/** @import { RoomEntry, RoomMessage, RoomSignal, StandardSchema } from "./rooms.d.cts" */
+/** @typedef {{ messages?: StandardSchema, state?: ByPrefix, signals?: ByPrefix }} Schemas */
+/** @typedef {[prefix: string, schema: StandardSchema][]} ByPrefix */
 
 export const MAX_REPORTED = 10_000;
-const USAGE = 'schema is { messages, state }, each a Standard Schema such as one of Zod; state may be { "prefix/": schema }';
+const USAGE = 'schema is { messages, state, signals }, each a Standard Schema such as one of Zod; state and signals may be { "prefix/": schema }';
 const UNHEARD = 'a value does not fit the room\'s schema, and is left out: room.on("invalid") tells which and why';
 
 /** @param {any} value */
@@ -23,12 +24,17 @@ const holdsSchemas = (value) => isTable(value) && !isSchema(value);
  */
 export function schemasOf(option) {
   if (option === undefined || option === null) return {};
-  const { messages, state, ...others } = option;
-  /** @type {[string, any][] | undefined} */
-  const byPrefix = state === undefined ? undefined : holdsSchemas(state) ? Object.entries(state) : [["", state]];
-  const all = [...(messages === undefined ? [] : [messages]), ...(byPrefix ?? []).map(([, schema]) => schema)];
+  const { messages, state, signals, ...others } = option;
+  const keyed = { state: byPrefix(state), signals: byPrefix(signals) };
+  const all = [...(messages === undefined ? [] : [messages]), ...[...(keyed.state ?? []), ...(keyed.signals ?? [])].map(([, schema]) => schema)];
   if (!holdsSchemas(option) || Object.keys(others).length > 0 || !all.every(isSchema)) throw new TypeError(USAGE);
-  return { messages, state: byPrefix?.sort(([one], [other]) => other.length - one.length) };
+  return { messages, ...keyed };
+}
+
+/** Puts the longest prefix first. @param {any} given @returns {ByPrefix | undefined} */
+function byPrefix(given) {
+  if (given === undefined) return undefined;
+  return holdsSchemas(given) ? Object.entries(given).sort(([one], [other]) => other.length - one.length) : [["", given]];
 }
 
 export class Checks {
@@ -52,11 +58,11 @@ export class Checks {
    * Takes the schemas of a join, and returns whether those of the state have changed.
    * @param {Schemas} schemas
    */
-  use({ messages = this.#schemas.messages, state = this.#schemas.state }) {
+  use({ messages = this.#schemas.messages, state = this.#schemas.state, signals = this.#schemas.signals }) {
     const [before, after] = [this.#schemas.state?.flat() ?? [], state?.flat() ?? []];
     const isNewState = before.length !== after.length || before.some((one, at) => one !== after[at]);
     if (isNewState || messages !== this.#schemas.messages) reloadIfUpdated(this.#updates); // The stores hold the old schema's output.
-    this.#schemas = { messages, state };
+    this.#schemas = { messages, state, signals };
     return isNewState;
   }
 
@@ -66,10 +72,31 @@ export class Checks {
    * @param {string} [key]
    */
   async require(payload, key) {
-    const schema = key === undefined ? this.#schemas.messages : this.#schemaOf(key);
-    const { issues } = schema ? await validate(schema, decode(payload)) : {};
-    const what = key === undefined ? "the message" : `the value of "${key}"`;
-    if (issues) throw Object.assign(new TypeError(`${what} does not fit the room's schema: ${reasonOf(issues)}`), { issues });
+    await (key === undefined ? requireFit(this.#schemas.messages, payload, "the message") : requireFit(this.#schemaOf(key), payload, `the value of "${key}"`));
+  }
+
+  /** @param {Uint8Array} payload @param {string | null} key */
+  requireSignal(payload, key) {
+    return requireFit(this.#signalSchemaOf(key), payload, "the signal");
+  }
+
+  /**
+   * Returns the signal with the schema's output, or null. A member's invalid signals are reported once for each key.
+   * @param {RoomSignal} signal
+   */
+  async signal(signal) {
+    const { key, author } = signal;
+    const schema = this.#signalSchemaOf(key);
+    if (!schema) return signal;
+    const { value: data, issues } = await validate(schema, signal.data);
+    if (!issues) return { ...signal, data };
+    this.#report(`signal ${author} ${key ?? ""}`, signal, { signal: true, ...(key !== null && { key }), value: signal.data, reason: reasonOf(issues) });
+    return null;
+  }
+
+  /** @param {string | null} key */
+  #signalSchemaOf(key) {
+    return this.#schemas.signals?.find(([prefix]) => (key ?? "").startsWith(prefix))?.[1];
   }
 
   /**
@@ -165,6 +192,12 @@ export class Checks {
       this.#room.emit("invalid", { ...what, author, ...personOf({ person }) });
     }
   }
+}
+
+/** @param {StandardSchema | undefined} schema @param {Uint8Array} payload @param {string} what */
+async function requireFit(schema, payload, what) {
+  const { issues } = schema ? await validate(schema, decode(payload)) : {};
+  if (issues) throw Object.assign(new TypeError(`${what} does not fit the room's schema: ${reasonOf(issues)}`), { issues });
 }
 
 /**

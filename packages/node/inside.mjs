@@ -8,6 +8,8 @@ export const ON_EARLY = Symbol.for("kukuri on early");
 export const ON_INVALID = Symbol.for("kukuri on invalid");
 /** Marks a listener of `delivery` that needs only what the sidecar tells unasked, and so costs no receipts. */
 export const UNASKED = Symbol.for("kukuri unasked");
+/** A field of a listener of `signal`: it is called with the error if the room cannot listen. */
+export const ON_REFUSED = Symbol.for("kukuri on refused");
 /** An event with each ordinary message that is stored, unchecked. It costs no cursor. */
 export const STORED = Symbol.for("kukuri stored");
 /** An event with the id of each person or member whose name was written. */

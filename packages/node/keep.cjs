@@ -129,7 +129,7 @@ class KeptSidecar {
   }
 
   /** For `node.subscribe`: resolves when the sidecar has the subscription, and marks each restart with an event. */
-  async openFeed(filter) {
+  async openFeed(filter, ahead = EVENTS_AHEAD) {
     if (typeof filter !== "object" || !filter || Array.isArray(filter)) throw new TypeError('subscribe takes a filter such as { types: ["topic.*"] }');
     if ("subscription" in filter && filter.subscription === undefined) throw new TypeError("`subscription` is undefined: the event `restarted` has none, so go on after another");
     const params = copyOf(filter);
@@ -137,7 +137,7 @@ class KeptSidecar {
     this.#end.signal.throwIfAborted();
     const feed = this.#feedFor(params);
     feed.checkPosition(params);
-    const events = feed.read(params, EVENTS_AHEAD, true);
+    const events = feed.read(params, ahead, true);
     const error = await feed.follow(sidecar, this.#offset);
     if (error) {
       await events.return();

@@ -45,7 +45,7 @@ const Kukuri = {
       tidyName,
       Streams,
       call,
-      subscribe: (filter) => kept.openFeed(filter),
+      subscribe: (filter, ahead) => kept.openFeed(filter, ahead),
       name: NAME,
       hasProfile: !ephemeral,
       close: () => (closed ??= closeAndWarn(kept)),

@@ -38,6 +38,8 @@ export const useEntry = (room, key) => useStore(stores.entryStore(room, key));
 export const useMembers = (room) => useStore(stores.membersStore(room));
 /** @type {typeof Api.usePeople} */
 export const usePeople = (room) => useStore(stores.peopleStore(room));
+/** @type {typeof Api.useSignals} */
+export const useSignals = (room, key) => useStore(stores.signalsStore(room, key));
 /** @type {typeof Api.useJoinRequests} */
 export const useJoinRequests = (room) => useStore(stores.joinRequestsStore(room));
 /** @type {typeof Api.useInvitations} */

@@ -14,6 +14,7 @@ export class Requests {
   #node;
   #room;
   #handlers = new Map();
+  #own = null; // While the room listens to signals: its own handlers, by name.
   #abandoned = null; // the ids of the requests that were running when the room ended
   #running = new Map(); // request id → the AbortController of its handler
   #declared = Promise.resolve();
@@ -27,14 +28,30 @@ export class Requests {
 
   async handle(name, handler) {
     if (handler !== null && typeof handler !== "function") throw new TypeError("handle needs a name and a function, or null to remove it");
-    const declare = async () => {
+    await this.#declare(() => {
       const before = this.#handlers.get(name) ?? null;
       this.#set(name, handler);
+      return () => this.#set(name, before);
+    });
+  }
+
+  /** Asks for signals, or with null for no more. A handler of `own` answers at once, and declines with undefined. */
+  async listen(own) {
+    await this.#declare(() => {
+      this.#own = own;
+      return () => (this.#own = null);
+    });
+  }
+
+  /** `change` returns a function that undoes it. */
+  async #declare(change) {
+    const declare = async () => {
+      const undo = change();
       try {
         await this.#node.inTopic("topic.handle", this.#declaration());
       } catch (error) {
         if (this.#node.isDeath(error)) return; // The next process gets it with the room.
-        this.#set(name, before);
+        undo();
         throw error;
       }
     };
@@ -119,7 +136,7 @@ export class Requests {
   }
 
   #declaration() {
-    return { owner: this.#node.name, names: [...this.#handlers.keys()], messages: true };
+    return { owner: this.#node.name, names: [...this.#handlers.keys(), ...Object.keys(this.#own ?? {})], messages: true, ...(this.#own && { signals: true }) };
   }
 
   async #call(method, params, timeoutMs) {
@@ -139,7 +156,7 @@ export class Requests {
     const [handler, controller] = [this.#handlers.get(event.name), new AbortController()];
     this.#running.set(event.request_id, controller);
     try {
-      if (!handler) return void (await this.#respond(event, { declined: true }));
+      if (!handler) return void (await this.#respond(event, this.#ownOutcome(event)));
       const answer = await handler(decode(fromBase64(event.payload_b64)), event.endpoint_id, controller.signal, event.person ?? undefined);
       if (this.#abandoned) return; // The handler was cut short, so its result is no answer.
       await this.#respond(event, { payload_b64: toBase64(encode(answer ?? null, "an answer")) });
@@ -148,6 +165,11 @@ export class Requests {
     } finally {
       this.#running.delete(event.request_id);
     }
+  }
+
+  #ownOutcome({ name, payload_b64, endpoint_id }) {
+    const answer = Object.hasOwn(this.#own ?? {}, name) ? this.#own[name](decode(fromBase64(payload_b64)), endpoint_id) : undefined;
+    return answer === undefined ? { declined: true } : { payload_b64: toBase64(encode(answer)) };
   }
 
   #respond({ request_id }, outcome) {

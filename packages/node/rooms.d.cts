@@ -26,6 +26,8 @@ export interface RoomSchema<Data = any, Value = any, DataIn = any, ValueIn = any
   messages?: StandardSchema<Data, DataIn>;
   /** One schema, or one for each prefix of keys. The longest prefix counts, and `~/` stands for anybody's `state.mine`. */
   state?: StandardSchema<Value, ValueIn> | Record<string, StandardSchema>;
+  /** One schema, or one for each prefix of keys. The prefix "" also covers signals without a key. */
+  signals?: StandardSchema | Record<string, StandardSchema>;
 }
 
 /** One matter that the user should know of. Word the codes that you know, and show `message` for the others. */
@@ -520,6 +522,27 @@ export interface SharedState<Value = any, ValueIn = any> {
  * The names for `room.on`, and what their listeners get.
  * @group Rooms
  */
+/** Live data of another member. */
+export interface RoomSignal<Data = any> {
+  data: Data;
+  key: string | null;
+  /** The member's id. */
+  author: string;
+  person?: string;
+  /** Counts the member's signals without a key, and apart from them those with one. It begins again when its sidecar restarts. */
+  number: number;
+  /** When it was sent, by this device's clock and without the time on the way. A standing value can be old. */
+  time: number;
+}
+
+/** Nothing confirms that a signal has arrived. */
+export interface Signalled {
+  /** How many other members listen. */
+  listeners: number;
+  /** To how many of them the signal is on its way. */
+  reached: number;
+}
+
 export interface RoomEvents<Value = any> {
   /** Called at once, and whenever somebody comes, changes or goes. */
   members: RoomMember[];
@@ -553,8 +576,10 @@ export interface RoomEvents<Value = any> {
   unavailable: { hash: string };
   /** Keys were written, in this order; a deleted one has no `value`. Changes may be missing at `gap` and `rejoin`. */
   state: { entries: RoomEntry<Value | undefined>[] };
-  /** The message `id`, or the value of `key`, was left out because it does not fit the `schema`. */
-  invalid: { id?: string; key?: string; author: string; person?: string; value: unknown; reason: string };
+  /** The room listens while this event has a listener. A new one first gets each member's standing value for each key. */
+  signal: RoomSignal;
+  /** The message `id`, the value of `key`, or a `signal`, was left out because it does not fit the `schema`. */
+  invalid: { id?: string; key?: string; signal?: true; author: string; person?: string; value: unknown; reason: string };
   /** Called at once, and whenever the group is renamed. */
   name: string | null;
   /** A connection was refused or cut, or `stream` is closed as it could not come back after a restart. */
@@ -662,6 +687,11 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   unread(mark?: string, filters?: Omit<MessageFilters, "unread"> & { signal?: AbortSignal }): Promise<number>;
   /** Answers the members' requests of this name, also after a restart of the sidecar; null removes the handler. */
   handle<Asked = any, Answer = unknown>(name: string, handler: RequestHandler<Asked, Answer> | null): Promise<void>;
+  /**
+   * Sends JSON or bytes, at most 1,024 bytes, straight to the members that listen. With a `key` only the newest value counts, and it
+   * arrives; without, it is sent once. You need not await it: a failure is then a warning, once. While the sidecar restarts, it is dropped.
+   */
+  signal(data: unknown, options?: { key?: string | null }): Promise<Signalled>;
   /** Returns what a member's handler answers. Fails with `no_handler`, `handler_failed`, `member_absent`, `request_timeout` or `cancelled`. */
   request<Answer = any>(memberId: string, name: string, data?: unknown, options?: RequestOptions): Promise<Answer>;
   /** Lets the members of a private room or a group reach a local port or Unix socket. The service sees them all as localhost. Not in pages. */

@@ -3,7 +3,7 @@
  * Equal arguments give the same store. A store of a room that is null stays `loading`.
  * @module
  */
-import type { Account, AccountInfo, CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomInvitation, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
+import type { Account, AccountInfo, CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomInvitation, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, Rooms, RoomSignal, SharedFile, Synced } from "./rooms.d.cts";
 
 /** `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
 export type Status = { status: "loading" | "ready" | "not_admitted"; error: null } | { status: "failed"; error: Error & { kind?: string } };
@@ -96,6 +96,8 @@ export declare function entryStore<Value = any>(room: MaybeRoom<any, Value>, key
 export declare function membersStore(room: MaybeRoom): Store<Snapshot<readonly RoomMember[]>>;
 /** A group's people, online or not. */
 export declare function peopleStore(room: MaybeRoom): Store<Snapshot<readonly RoomPerson[]>>;
+/** The latest signal with this key of each other member that is online. The room listens while the store has subscribers. */
+export declare function signalsStore<Data = any>(room: MaybeRoom, key: string): Store<Snapshot<readonly RoomSignal<Data>[]>>;
 /** For an admin: who asks to get in. With `isFull`, further requests are turned away. */
 export declare function joinRequestsStore(room: MaybeRoom): Store<Snapshot<readonly RoomJoinRequest[], { isFull: boolean }>>;
 /** A group's invitations, also used, expired and withdrawn ones, whoever has made them. */

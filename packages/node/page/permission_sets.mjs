@@ -71,7 +71,8 @@ export const SETS = {
       "topic.request",
       "topic.respond",
       "topic.retract",
-      "topic.send"
+      "topic.send",
+      "topic.signal"
     ]
   },
   "invite": {

@@ -1,0 +1,1 @@
+../../../packages/node/signal_feed.mjs

@@ -1,0 +1,1 @@
+../../../packages/node/signals_out.mjs

@@ -1,0 +1,159 @@
+/** The signals that a room receives, and each member's standing values for listeners that come later. */
+import { personOf } from "./group.mjs";
+import { decode, fromBase64 } from "./payload.mjs";
+import { warnOnce } from "./warnings.mjs";
+
+/** The sidecar tells a value once, so a window that begins to listen asks this node's other windows, by this request. */
+const STANDING = "kukuri/standing-signals";
+const ASK_MS = 2000;
+// The sidecar has the same bounds.
+const MAX_FRAMES = 64;
+const MAX_KEYS = 64;
+const MAX_SENDERS = 256;
+const MAX_WAITING = 1024;
+
+export class SignalsIn {
+  #node;
+  #room;
+  #listeners = new Map(); // listener → what it calls when the sidecar refuses
+  #isListening = false;
+  #hasEnded = false;
+  #turn = Promise.resolve();
+  #present = new Set();
+  #standing = new Map(); // member → key → { event, signal }
+  #waiting = new Map(); // member and key → the newest event that the listeners have not had
+  #isFlushing = false;
+
+  /** `room` has `id`, `checks`, `requests` and `maxPayloadBytes`. */
+  constructor(node, room) {
+    this.#node = node;
+    this.#room = room;
+  }
+
+  on(listener, fail = warnOfDeafness) {
+    if (!this.#listeners.has(listener)) for (const { signal } of this.#values()) this.#tell(listener, signal);
+    this.#listeners.set(listener, fail);
+    this.sync();
+    return () => void (this.#listeners.delete(listener) && this.sync());
+  }
+
+  /** Makes the sidecar listen exactly while the room has listeners. */
+  sync() {
+    this.#turn = this.#turn.then(async () => {
+      const isWanted = this.#listeners.size > 0 && !this.#hasEnded;
+      if (isWanted === this.#isListening) return;
+      try {
+        await (isWanted ? this.#start() : this.#stop());
+      } catch (error) {
+        await this.#forget();
+        if (!isWanted || this.#hasEnded || this.#node.isDeath(error)) return; // The room calls again after the restart.
+        for (const fail of this.#listeners.values()) fail(error);
+      }
+    });
+  }
+
+  /** Forgets the members who have gone. A signal may come before its sender's presence. */
+  listed(ids) {
+    const present = new Set(ids);
+    for (const id of this.#present) if (!present.has(id)) this.#standing.delete(id);
+    this.#present = present;
+  }
+
+  end() {
+    this.#hasEnded = true;
+    void this.#forget();
+  }
+
+  async #start() {
+    this.#isListening = true;
+    await this.#node.signalFeed.add(this.#room.id, this.#hear);
+    await this.#room.requests.listen({ [STANDING]: this.#answer });
+    void this.#ask();
+  }
+
+  async #stop() {
+    await this.#forget();
+    await this.#room.requests.listen(null);
+  }
+
+  #forget() {
+    this.#isListening = false;
+    this.#standing.clear();
+    this.#waiting.clear();
+    return this.#node.signalFeed.remove(this.#hear);
+  }
+
+  async #ask() {
+    // It fails if no other window listens, and then the members themselves repeat their values.
+    const events = await this.#room.requests.request(this.#node.id(), STANDING, this.#node.name, { timeoutMs: ASK_MS }).catch(() => []);
+    for (const event of this.#isListening ? events : []) {
+      if (!this.#standing.get(event.endpoint_id)?.has(event.key) && !this.#waiting.has(slotOf(event))) this.#hear(event);
+    }
+  }
+
+  /** Returns undefined to decline. */
+  #answer = (window, memberId) => {
+    if (memberId !== this.#node.id() || window === this.#node.name || this.#standing.size === 0) return undefined;
+    let left = this.#room.maxPayloadBytes - 1;
+    const newestFirst = this.#values().map(({ event }) => event).sort((one, other) => timeOf(other) - timeOf(one));
+    return newestFirst.filter((event) => (left -= new TextEncoder().encode(JSON.stringify(event)).length + 1) >= 0);
+  };
+
+  #values() {
+    return [...this.#standing.values()].flatMap((values) => [...values.values()]);
+  }
+
+  #hear = (event) => {
+    renew(this.#waiting, slotOf(event), event, MAX_WAITING);
+    if (!this.#isFlushing) void this.#flush();
+  };
+
+  /** It first lets all that has arrived come in, so that slow listeners get only the newest. */
+  async #flush() {
+    for (this.#isFlushing = true; this.#waiting.size > 0; ) {
+      await nextTask();
+      for (const slot of [...this.#waiting.keys()]) {
+        const event = this.#waiting.get(slot);
+        if (this.#waiting.delete(slot)) await this.#pass(event);
+      }
+    }
+    this.#isFlushing = false;
+  }
+
+  async #pass(event) {
+    const { endpoint_id: author, key, number } = event;
+    const signal = await this.#room.checks.signal({ data: decode(fromBase64(event.payload_b64)), key, author, ...personOf(event), number, time: timeOf(event) });
+    if (!signal || !this.#isListening) return;
+    if (key !== null) {
+      const values = this.#standing.get(author) ?? new Map();
+      renew(values, key, { event, signal }, MAX_KEYS);
+      renew(this.#standing, author, values, MAX_SENDERS);
+    }
+    for (const listener of this.#listeners.keys()) this.#tell(listener, signal);
+  }
+
+  /** What a listener throws is uncaught, as with the room's other events. */
+  #tell(listener, signal) {
+    queueMicrotask(() => this.#listeners.has(listener) && listener(signal));
+  }
+}
+
+const slotOf = ({ endpoint_id, key, number }) => (key === null ? `${endpoint_id}#${number % MAX_FRAMES}` : `${endpoint_id} ${key}`);
+const timeOf = ({ ts_ms, age_ms }) => ts_ms - age_ms;
+const warnOfDeafness = (error) => warnOnce(`the room gets no signals: ${error.message}`);
+
+/** Sets the newest entry of a map, which drops its oldest above `most`. */
+function renew(map, key, value, most) {
+  map.delete(key);
+  if (map.set(key, value).size > most) map.delete(map.keys().next().value);
+}
+
+/** A timer would not do, as a browser slows those of a hidden page to one a second. */
+function nextTask() {
+  return new Promise((resolve) => {
+    if (globalThis.setImmediate) return void globalThis.setImmediate(resolve);
+    const { port1, port2 } = new MessageChannel();
+    port1.onmessage = () => resolve(port1.close());
+    port2.postMessage(null);
+  });
+}
