@@ -37,6 +37,11 @@ function byPrefix(given) {
   return holdsSchemas(given) ? Object.entries(given).sort(([one], [other]) => other.length - one.length) : [["", given]];
 }
 
+/** @param {ByPrefix} one @param {ByPrefix} other */
+function differ(one = [], other = []) {
+  return one.length !== other.length || one.some(([prefix, schema], at) => prefix !== other[at][0] || schema !== other[at][1]);
+}
+
 export class Checks {
   /** @type {Schemas} */
   #schemas = {};
@@ -59,9 +64,8 @@ export class Checks {
    * @param {Schemas} schemas
    */
   use({ messages = this.#schemas.messages, state = this.#schemas.state, signals = this.#schemas.signals }) {
-    const [before, after] = [this.#schemas.state?.flat() ?? [], state?.flat() ?? []];
-    const isNewState = before.length !== after.length || before.some((one, at) => one !== after[at]);
-    if (isNewState || messages !== this.#schemas.messages) reloadIfUpdated(this.#updates); // The stores hold the old schema's output.
+    const isNewState = differ(this.#schemas.state, state);
+    if (isNewState || differ(this.#schemas.signals, signals) || messages !== this.#schemas.messages) reloadIfUpdated(this.#updates); // The stores hold the old schema's output.
     this.#schemas = { messages, state, signals };
     return isNewState;
   }

@@ -3,6 +3,10 @@ import { personOf } from "./group.mjs";
 import { decode, fromBase64 } from "./payload.mjs";
 import { warnOnce } from "./warnings.mjs";
 
+/** @import { RoomSignal } from "./rooms.d.cts" */
+/** @typedef {import("./schema.d.cts").TopicSignalEvent & { ts_ms: number }} Told */
+/** @typedef {(signal: RoomSignal) => void} Listener */
+
 /** The sidecar tells a value once, so a window that begins to listen asks this node's other windows, by this request. */
 const STANDING = "kukuri/standing-signals";
 const ASK_MS = 2000;
@@ -15,21 +19,28 @@ const MAX_WAITING = 1024;
 export class SignalsIn {
   #node;
   #room;
-  #listeners = new Map(); // listener → what it calls when the sidecar refuses
+  /** With what to call when the sidecar refuses. @type {Map<Listener, (error: any) => void>} */
+  #listeners = new Map();
   #isListening = false;
   #hasEnded = false;
   #turn = Promise.resolve();
   #present = new Set();
-  #standing = new Map(); // member → key → { event, signal }
-  #waiting = new Map(); // member and key → the newest event that the listeners have not had
+  /** By member and key. @type {Map<string, Map<string, { event: Told, signal: RoomSignal }>>} */
+  #standing = new Map();
+  /** The newest events that the listeners have not had. @type {Map<string, Told>} */
+  #waiting = new Map();
   #isFlushing = false;
 
-  /** `room` has `id`, `checks`, `requests` and `maxPayloadBytes`. */
+  /**
+   * @param {any} node what `Rooms` lends to the room
+   * @param {{ id: string, checks: import("./checks.mjs").Checks, requests: any, maxPayloadBytes: number }} room
+   */
   constructor(node, room) {
     this.#node = node;
     this.#room = room;
   }
 
+  /** @param {Listener} listener */
   on(listener, fail = warnOfDeafness) {
     if (!this.#listeners.has(listener)) for (const { signal } of this.#values()) this.#tell(listener, signal);
     this.#listeners.set(listener, fail);
@@ -52,7 +63,7 @@ export class SignalsIn {
     });
   }
 
-  /** Forgets the members who have gone. A signal may come before its sender's presence. */
+  /** Forgets the members who have gone. A signal may come before its sender's presence. @param {Iterable<string>} ids */
   listed(ids) {
     const present = new Set(ids);
     for (const id of this.#present) if (!present.has(id)) this.#standing.delete(id);
@@ -91,11 +102,13 @@ export class SignalsIn {
     }
   }
 
-  /** Returns undefined to decline. */
+  /** Returns undefined to decline. @param {unknown} window @param {string} memberId */
   #answer = (window, memberId) => {
-    if (memberId !== this.#node.id() || window === this.#node.name || this.#standing.size === 0) return undefined;
+    if (memberId !== this.#node.id() || window === this.#node.name) return undefined;
+    const known = [...this.#values().map(({ event }) => event), ...this.#waiting.values()].filter(({ key }) => key !== null);
+    if (known.length === 0) return undefined;
     let left = this.#room.maxPayloadBytes - 1;
-    const newestFirst = this.#values().map(({ event }) => event).sort((one, other) => timeOf(other) - timeOf(one));
+    const newestFirst = known.reverse().sort((one, other) => timeOf(other) - timeOf(one));
     return newestFirst.filter((event) => (left -= new TextEncoder().encode(JSON.stringify(event)).length + 1) >= 0);
   };
 
@@ -103,6 +116,7 @@ export class SignalsIn {
     return [...this.#standing.values()].flatMap((values) => [...values.values()]);
   }
 
+  /** @param {Told} event */
   #hear = (event) => {
     renew(this.#waiting, slotOf(event), event, MAX_WAITING);
     if (!this.#isFlushing) void this.#flush();
@@ -112,14 +126,16 @@ export class SignalsIn {
   async #flush() {
     for (this.#isFlushing = true; this.#waiting.size > 0; ) {
       await nextTask();
-      for (const slot of [...this.#waiting.keys()]) {
+      for (const slot of Array.from(this.#waiting.keys())) {
         const event = this.#waiting.get(slot);
-        if (this.#waiting.delete(slot)) await this.#pass(event);
+        this.#waiting.delete(slot);
+        if (event) await this.#pass(event);
       }
     }
     this.#isFlushing = false;
   }
 
+  /** @param {Told} event */
   async #pass(event) {
     const { endpoint_id: author, key, number } = event;
     const signal = await this.#room.checks.signal({ data: decode(fromBase64(event.payload_b64)), key, author, ...personOf(event), number, time: timeOf(event) });
@@ -132,20 +148,26 @@ export class SignalsIn {
     for (const listener of this.#listeners.keys()) this.#tell(listener, signal);
   }
 
-  /** What a listener throws is uncaught, as with the room's other events. */
+  /** What a listener throws is uncaught, as with the room's other events. @param {Listener} listener @param {RoomSignal} signal */
   #tell(listener, signal) {
     queueMicrotask(() => this.#listeners.has(listener) && listener(signal));
   }
 }
 
+/** @param {Told} event */
 const slotOf = ({ endpoint_id, key, number }) => (key === null ? `${endpoint_id}#${number % MAX_FRAMES}` : `${endpoint_id} ${key}`);
+/** @param {Told} event */
 const timeOf = ({ ts_ms, age_ms }) => ts_ms - age_ms;
+/** @param {Error} error */
 const warnOfDeafness = (error) => warnOnce(`the room gets no signals: ${error.message}`);
 
-/** Sets the newest entry of a map, which drops its oldest above `most`. */
+/**
+ * Sets the newest entry of a map, which drops its oldest above `most`.
+ * @template V @param {Map<string, V>} map @param {string} key @param {V} value @param {number} most
+ */
 function renew(map, key, value, most) {
   map.delete(key);
-  if (map.set(key, value).size > most) map.delete(map.keys().next().value);
+  if (map.set(key, value).size > most) map.delete(String(map.keys().next().value));
 }
 
 /** A timer would not do, as a browser slows those of a hidden page to one a second. */

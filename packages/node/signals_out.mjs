@@ -3,6 +3,9 @@ import { checkOptions } from "./options.mjs";
 import { encode, toBase64 } from "./payload.mjs";
 import { warnOnce } from "./warnings.mjs";
 
+/** @import { Signalled } from "./rooms.d.cts" */
+/** @typedef {{ payload: Uint8Array, at: number, signal: AbortSignal, sent: Promise<Signalled>, resolve(result: Signalled): void, reject(error: unknown): void }} Waiting */
+
 const MAX_FRAMES = 64; // So many signals without a key wait, as in the sidecar.
 const STALE_MS = 200; // One of them is dropped after this long, as in the sidecar.
 const nobody = () => ({ listeners: 0, reached: 0 });
@@ -10,15 +13,18 @@ const nobody = () => ({ listeners: 0, reached: 0 });
 export class SignalsOut {
   #node;
   #checks;
-  #lanes = new Map(); // key → the signals that wait behind a running call
+  /** For each key, the signals that wait behind a running call. @type {Map<string | null, Waiting[]>} */
+  #lanes = new Map();
   #process = new AbortController();
   #listeners = 0;
 
+  /** @param {any} node what `Rooms` lends to the room @param {import("./checks.mjs").Checks} checks */
   constructor(node, checks) {
     this.#node = node;
     this.#checks = checks;
   }
 
+  /** @param {unknown} data @param {{ key?: string | null }} [options] */
   send(data, options) {
     let sent;
     try {
@@ -40,18 +46,19 @@ export class SignalsOut {
     this.#process = new AbortController();
   }
 
+  /** @param {string | null} key @param {Uint8Array} payload */
   #line(key, payload) {
     const lane = this.#lanes.get(key);
     const fields = { payload, at: performance.now(), signal: this.#process.signal };
     if (key !== null && lane?.length) return Object.assign(lane[0], fields).sent;
-    const one = { ...fields };
+    const one = /** @type {Waiting} */ (fields);
     one.sent = new Promise((resolve, reject) => Object.assign(one, { resolve, reject }));
     if (!lane) void this.#drain(key, [one]);
-    else if (lane.push(one) > MAX_FRAMES) this.#drop(lane.shift());
+    else if (lane.push(one) > MAX_FRAMES) this.#drop(lane.splice(0, 1)[0]);
     return one.sent;
   }
 
-  /** One call at a time keeps the order, as Tauri runs commands side by side. */
+  /** One call at a time keeps the order, as Tauri runs commands side by side. @param {string | null} key @param {Waiting[]} lane */
   async #drain(key, lane) {
     this.#lanes.set(key, lane);
     for (let one; (one = lane.shift()); ) {
@@ -61,10 +68,12 @@ export class SignalsOut {
     this.#lanes.delete(key);
   }
 
+  /** @param {Waiting} one */
   #drop({ resolve }) {
     resolve({ listeners: this.#listeners, reached: 0 });
   }
 
+  /** @param {string | null} key @param {Waiting} one */
   async #call(key, { payload, signal }) {
     await this.#checks.requireSignal(payload, key);
     if (this.#node.isJoined() && (signal.aborted || !this.#node.openTopic())) return nobody();

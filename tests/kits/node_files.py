@@ -49,6 +49,7 @@ FORKED = {
     "rooms",
     "safe_defaults",
     "secrets",
+    "signals",
     "state",
     "streams",
     "tables",
@@ -60,7 +61,7 @@ FORKED = {
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("changes", "early", "first_catch_up", "moderation", "packaged", "previews", "realms", "tables_edits"),
-    *("endings", "refusing", "safe_defaults"),
+    *("endings", "refusing", "safe_defaults", "signals"),
     "secrets",
 }
 SUFFIX = ".test.mjs"

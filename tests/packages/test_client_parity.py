@@ -10,6 +10,8 @@ import kukuri_client
 import pytest
 from kukuri_client import aio
 from kukuri_client.rooms import options
+from kukuri_client.rooms.checks import Schema
+from kukuri_client.rooms.room import EVENTS
 
 NODE = Path(__file__).parents[2] / "packages/node"
 # A Blob and its URL are for pages, and Python queues no writes.
@@ -55,6 +57,10 @@ def declared_methods(file, interface):
     return snake([*re.findall(r"^  (\w+)[(<]", body, re.MULTILINE), *picked])
 
 
+def declared_fields(interface):
+    return set(re.findall(r"^  (\w+)\??:", declared("rooms.d.cts", interface), re.MULTILINE))
+
+
 @pytest.fixture(scope="module")
 def javascript():
     listed = subprocess.check_output(["node", "--input-type=module", "-e", LIST], cwd=NODE)
@@ -74,6 +80,18 @@ def test_every_client_has_every_method(javascript, name, interface):
 @pytest.mark.parametrize("call", ["join", "create", "remembered"])
 def test_every_client_has_every_option(javascript, call):
     assert set(getattr(options, f"{call.title()}Options").__annotations__) == javascript[call]
+
+
+def test_python_has_every_event_of_a_room():
+    assert snake(declared_fields("RoomEvents")) == {*EVENTS, "end"}
+
+
+@pytest.mark.parametrize(
+    ("interface", "python"),
+    [("RoomSignal", kukuri_client.Signal), ("Signalled", kukuri_client.Signalled), ("RoomSchema", Schema)],
+)
+def test_python_has_every_field(interface, python):
+    assert declared_fields(interface) == set(python.__annotations__)
 
 
 def test_hosts_and_pages_declare_every_method_of_the_node(javascript):

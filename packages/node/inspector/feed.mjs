@@ -7,6 +7,7 @@ import { mask, shownEvent } from "./filter.mjs";
 
 export const MAX_WAITING_BYTES = 1 << 20; // for each page
 const EVENTS_AHEAD = 256; // few, because each may be a large message
+const SIGNAL_EVERY_MS = 1000; // Pointers would otherwise push every other event off the page.
 
 export class InspectorFeed {
   /** @type {Map<Page, Map<string, number>>} how many events of each profile a page has missed */
@@ -56,8 +57,13 @@ export class InspectorFeed {
     this.#watched.set(node, watch);
     /** Whether each topic is the store of the account's settings. @type {Map<string, boolean>} */
     const isHidden = new Map();
+    let signalAt = -Infinity;
     try {
       for await (const event of watch.events) {
+        if (event.type === "topic.signal") {
+          if (performance.now() < signalAt + SIGNAL_EVERY_MS) continue;
+          signalAt = performance.now();
+        }
         if (event.type.startsWith("state.") && !isHidden.has(event.topic_id)) {
           const answer = await isStore(Object(node).call, event.topic_id).catch(() => null);
           if (answer === null) continue; // The process has ended.

@@ -10,7 +10,7 @@ const BATCH_CHARS = 256 << 10;
 const WAITING = ["account.fetch", "account.finish_move", "blob.get", "blob.kept", "group.wait", "topic.request", "topic.sync"];
 /** These are never given up, as only their answers tell what has to be freed. */
 const OPENING = ["topic.join", "topic.follow", "topic.handle", "provider.register", "blob.begin"];
-const WHEN_FULL = ": each window takes one, and so does each call of subscribe, so end a feed or close another window";
+const WHEN_FULL = ": each window takes one, one more while it listens to signals, and one for each call of subscribe, so end a feed or close another window";
 let lastNumber = 0;
 
 /**

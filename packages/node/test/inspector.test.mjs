@@ -67,7 +67,8 @@ test("no key, invitation or payload for one peer reaches the page", LIMIT, async
   await room.state.set("password", "SECRET-3");
   await room.sendPrivate(person, "SECRET-4");
   const listener = ben.sidecar.subscribe({ types: ["peer.message"] });
-  await ben.call("topic.handle", { topic_id: room.id, names: ["ask"], messages: true, owner: "test" });
+  await ben.call("topic.handle", { topic_id: room.id, names: ["ask"], messages: true, signals: true, owner: "test" });
+  await until(async () => (await room.signal("SECRET-8", { key: "SECRET-9" }), page.of("topic.signal").length > 0));
   await ada.call("peer.send", { endpoint_id: ben.id, payload_b64: base64("SECRET-5") });
   await ada.call("topic.send", { topic_id: room.id, endpoint_id: ben.id, payload_b64: base64("SECRET-6") }).catch(() => {});
   const asked = new AbortController();

@@ -49,6 +49,8 @@ from kukuri_client.rooms.values import (
     Retracted,
     Sent,
     SentPrivate,
+    Signal,
+    Signalled,
     Synced,
     UnsentFile,
 )
@@ -107,6 +109,8 @@ __all__ = [
     "SidecarClosed",
     "SidecarExit",
     "SidecarTooOld",
+    "Signal",
+    "Signalled",
     "State",
     "StreamFailure",
     "Subscription",

@@ -28,7 +28,7 @@ from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler, Signal
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Steps
 from kukuri_client.rooms.streams import Place, device_of, forward_params, listen_params
-from kukuri_client.rooms.values import Fetched, Member, Message, Page, Sent, SentPrivate, Synced
+from kukuri_client.rooms.values import Fetched, Member, Message, Page, Sent, SentPrivate, Signalled, Synced
 from kukuri_client.session import Json
 from kukuri_client.state import State
 from kukuri_client.streams import Exposed, Forward
@@ -59,8 +59,10 @@ class Room(RoomBase):
         """Listen to an event that docs/reference/rooms.md names, such as ``members``, ``gap`` or ``state``.
 
         The listener runs in a background thread. Returns a function that removes the listener.
+        While ``signal`` has a listener, the room asks the members for their signals.
         """
-        return self._node._now(lambda: self._state.on(name, listener))
+        remove = self._node._now(lambda: self._state.on(name, listener))
+        return (lambda: self._node._now(remove)) if name == "signal" else remove
 
     def set_me(self, me: Mapping[str, Any]) -> None:
         """Change what the others see of this node."""
@@ -104,6 +106,14 @@ class Room(RoomBase):
     def react(self, message_id: str, emoji: str, on: bool = True) -> None:
         """React to a stored message, or with ``on=False`` take that back. Repeating a call does no harm."""
         self._node._run(self._state.react(message_id, emoji, on))
+
+    def signal(self, data: object, *, key: str | None = None) -> Signalled:
+        """Send a JSON value or bytes, at most 1,024 bytes, straight to the members that listen.
+
+        With a ``key`` only the newest value counts, and it arrives; without, it is sent once. The call waits
+        for no member. While the sidecar restarts, the signal is dropped.
+        """
+        return self._node._run(self._state.signals_out.send(data, key))
 
     def handle(self, name: str, handler: Handler | None) -> None:
         """Answer the members' requests of this name with ``handler(data, member_id)``; None removes it.

@@ -29,7 +29,7 @@ from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Steps
 from kukuri_client.rooms.streams import Place, device_of, forward_params, listen_params
-from kukuri_client.rooms.values import Fetched, Member, Message, Page, Sent, SentPrivate, Synced
+from kukuri_client.rooms.values import Fetched, Member, Message, Page, Sent, SentPrivate, Signalled, Synced
 from kukuri_client.session import Json
 
 T = TypeVar("T")
@@ -58,8 +58,10 @@ class AsyncRoom(RoomBase):
         """Listen to an event that docs/reference/rooms.md names, such as ``members``, ``gap`` or ``state``.
 
         The listener may be async. Returns a function that removes the listener.
+        While ``signal`` has a listener, the room asks the members for their signals.
         """
-        return self._node._now(lambda: self._state.on(name, listener))
+        remove = self._node._now(lambda: self._state.on(name, listener))
+        return (lambda: self._node._now(remove)) if name == "signal" else remove
 
     async def set_me(self, me: Mapping[str, Any]) -> None:
         """Change what the others see of this node."""
@@ -103,6 +105,14 @@ class AsyncRoom(RoomBase):
     async def react(self, message_id: str, emoji: str, on: bool = True) -> None:
         """React to a stored message, or with ``on=False`` take that back. Repeating a call does no harm."""
         await self._node._run(self._state.react(message_id, emoji, on))
+
+    async def signal(self, data: object, *, key: str | None = None) -> Signalled:
+        """Send a JSON value or bytes, at most 1,024 bytes, straight to the members that listen.
+
+        With a ``key`` only the newest value counts, and it arrives; without, it is sent once. The call waits
+        for no member. While the sidecar restarts, the signal is dropped.
+        """
+        return await self._node._run(self._state.signals_out.send(data, key))
 
     async def handle(self, name: str, handler: Handler | None) -> None:
         """Answer the members' requests of this name with ``handler(data, member_id)``; None removes it.

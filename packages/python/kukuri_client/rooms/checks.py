@@ -8,10 +8,12 @@ from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, TypedDict
 
-from kukuri_client.rooms.values import Entry, Message, decode
+from kukuri_client.rooms.values import Entry, Message, Signal, decode
 
 MAX_REPORTED = 10_000
-USAGE = 'schema is {"messages": function, "state": function}; state may be {"prefix/": function}'
+USAGE = (
+    'schema has functions for "messages", "state" and "signals"; the last two may be {"prefix/": function}'
+)
 UNHEARD = 'a value does not fit the room\'s schema, and is left out: room.on("invalid") tells which and why'
 
 LOG = logging.getLogger("kukuri")
@@ -25,11 +27,13 @@ class Schema(TypedDict, total=False):
     messages: Check
     state: Check | Mapping[str, Check]
     """Or one for each prefix of keys. The longest counts, and ``~/`` stands for anybody's ``state.mine``."""
+    signals: Check | Mapping[str, Check]
+    """Or one for each prefix of keys. The empty prefix also covers signals without a key."""
 
 
 @dataclass(frozen=True)
 class Invalid:
-    """The message ``id``, or the value of ``key``, was left out because it does not fit the schema."""
+    """The message ``id``, the value of ``key`` or a ``signal``, does not fit the schema, and was left out."""
 
     id: str | None
     key: str | None
@@ -37,14 +41,15 @@ class Invalid:
     person: str | None
     value: Any
     reason: str
+    signal: bool = False
 
 
 def require_schema(schema: object) -> None:
     """Raise TypeError for a wrong option ``schema``, which must not leave the room unchecked."""
-    if not isinstance(schema, Mapping) or schema.keys() - {"messages", "state"}:
+    if not isinstance(schema, Mapping) or schema.keys() - {"messages", "state", "signals"}:
         raise TypeError(USAGE)
     for name, one in schema.items():
-        if not all(map(callable, one.values() if name == "state" and isinstance(one, Mapping) else [one])):
+        if not all(map(callable, one.values() if name != "messages" and isinstance(one, Mapping) else [one])):
             raise TypeError(USAGE)
 
 
@@ -55,6 +60,7 @@ class Checks:
         self._emit = emit
         self._messages: Check | None = None
         self._state: dict[str, Check] = {}
+        self._signals: dict[str, Check] = {}
         self._reported: dict[object, None] = {}
         self._has_warned = False
 
@@ -68,6 +74,8 @@ class Checks:
         before, state = self._state, schema.get("state", self._state)
         self._messages = schema.get("messages", self._messages)
         self._state = dict(state) if isinstance(state, Mapping) else {"": state}
+        signals = schema.get("signals", self._signals)
+        self._signals = dict(signals) if isinstance(signals, Mapping) else {"": signals}
         return self._state != before
 
     def require(self, payload: bytes, key: str | None = None) -> bytes:
@@ -77,6 +85,20 @@ class Checks:
             what = "the message" if key is None else f"the value of {key!r}"
             raise ValueError(f"{what} does not fit the room's schema: {reason}")
         return payload
+
+    def require_signal(self, payload: bytes, key: str | None) -> bytes:
+        """Return a signal. Raises ValueError if the others would leave it out."""
+        if (check := self._signal_check_of(key)) and (reason := _fault(check, decode(payload))):
+            raise ValueError(f"the signal does not fit the room's schema: {reason}")
+        return payload
+
+    def passes_signal(self, signal: Signal) -> bool:
+        """Return whether the application gets a signal. Invalid ones are reported once for member and key."""
+        if (check := self._signal_check_of(signal.key)) and (reason := _fault(check, signal.data)):
+            invalid = Invalid(None, signal.key, signal.author, signal.person, signal.data, reason, True)
+            self._report((signal.key, signal.author), invalid)
+            return False
+        return True
 
     def passes(self, message: Message) -> bool:
         """Return whether the application gets a message."""
@@ -101,6 +123,10 @@ class Checks:
         anybodys = re.sub("^~[0-9a-f]{64}/", "~/", key)
         prefixes = [one for one in self._state if key.startswith(one) or anybodys.startswith(one)]
         return self._state[max(prefixes, key=len)] if prefixes else None
+
+    def _signal_check_of(self, key: str | None) -> Check | None:
+        prefixes = [one for one in self._signals if (key or "").startswith(one)]
+        return self._signals[max(prefixes, key=len)] if prefixes else None
 
     def _report(self, name: object, invalid: Invalid) -> None:
         """Tell the listeners once, though every loop and watch comes across the same value."""

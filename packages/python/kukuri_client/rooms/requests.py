@@ -52,7 +52,7 @@ class Requests:
         self._max_payload_bytes: int = joined["max_payload_bytes"]
         self._handlers: dict[str, Handler] = {}
         self._running: dict[str, threading.Event] = {}  # the signals of handlers, by request id
-        self._has_ended = False
+        self._has_ended = self._listens = False
         self._declaring = Turn()
         self._sending: WeakValueDictionary[str, Turn] = WeakValueDictionary()  # by member
 
@@ -68,7 +68,7 @@ class Requests:
             else:
                 self._handlers[name] = handler
             try:
-                yield from self._call("topic.handle", names=list(self._handlers), messages=True)
+                yield from self._call("topic.handle", **self._declaration())
             except (SidecarExit, TimeoutError):
                 return  # The next process gets it with the room.
             except BaseException:
@@ -77,12 +77,25 @@ class Requests:
 
         yield from self._declaring.take(declare())
 
+    def listen(self, listens: bool) -> Steps[None]:
+        """Ask for signals, or for no more."""
+
+        def declare() -> Steps[None]:
+            self._listens = listens
+            try:
+                yield from self._call("topic.handle", **self._declaration())
+            except RpcError:
+                self._listens = False
+                raise
+            except (SidecarExit, TimeoutError):
+                return  # The next process gets it with the room.
+
+        yield from self._declaring.take(declare())
+
     def restore(self) -> Steps[None]:
         """Tell the sidecar of the handlers after a join. The room also works where it cannot have any."""
         try:
-            yield Call(
-                "topic.handle", {"topic_id": self._topic_id, "names": list(self._handlers), "messages": True}
-            )
+            yield Call("topic.handle", {"topic_id": self._topic_id, **self._declaration()})
         except RpcError as error:
             if self._handlers:
                 LOG.warning("the room's handlers get no requests: %s", error)
@@ -151,6 +164,9 @@ class Requests:
         """Abort the handlers and drop their unfinished answers, which could overtake the leave."""
         self._has_ended = True
         self.abort_all()
+
+    def _declaration(self) -> Json:
+        return {"names": list(self._handlers), "messages": True, "signals": self._listens}
 
     def _ask(
         self, method: str, member_id: str, payload: bytes, timeout_s: float, **params: object

@@ -99,6 +99,29 @@ class SentPrivate(Sent):
 
 
 @dataclass(frozen=True)
+class Signal:
+    """Live data of another member. ``data`` is whatever that has sent, so check it before you use it."""
+
+    data: Any
+    key: str | None
+    author: str
+    """The member's id, proven by the connection."""
+    person: str | None
+    number: int
+    """Counts the member's signals without a key, and apart from them those with one, until it restarts."""
+    time: int
+    """Unix time in milliseconds at which it was sent, by our clock and without the time on the way."""
+
+
+@dataclass(frozen=True)
+class Signalled:
+    """How many other members listen, and to how many of them a signal is on its way."""
+
+    listeners: int
+    reached: int
+
+
+@dataclass(frozen=True)
 class Gap:
     """Messages are missing. Without ``author``, this program read too slowly and ``count`` is a bound."""
 
