@@ -185,10 +185,14 @@ test("a slow listener gets the newest value, and loses no other event", LIMIT, a
   const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
   t.after(ben.on("signal", ({ key, data }) => key === "cursor" && seen.push(data)));
   await reaches(ada, 1);
-  // Ada's sidecar has all the calls before this process, which is also Ben's host, stands still.
-  const payloads = range(40).map((x) => btoa(JSON.stringify(x)));
-  const sent = payloads.map((payload_b64) => adaNode.call("topic.signal", { topic_id: ada.id, key: "cursor", payload_b64 }));
-  await sleep(0).then(() => block(1000));
+  // This process, which is also Ben's host, writes to Ada's sidecar but reads nothing meanwhile.
+  const sent = [];
+  for (const x of range(40)) {
+    sent.push(adaNode.call("topic.signal", { topic_id: ada.id, key: "cursor", payload_b64: btoa(`${x}`) }));
+    await new Promise((resolve) => process.nextTick(resolve));
+    block(20);
+  }
+  block(300);
   await Promise.all([...sent, ada.send("a message")]);
   await eventually(() => seen.at(-1), 39);
   assert.ok(seen.length < 10, `${seen}`);
