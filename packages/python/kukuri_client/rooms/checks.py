@@ -12,7 +12,7 @@ from kukuri_client.rooms.values import Entry, Message, Signal, decode
 
 MAX_REPORTED = 10_000
 USAGE = (
-    'schema has functions for "messages", "state" and "signals"; the last two may be {"prefix/": function}'
+    'schema is a function each for "messages", "state" and "signals"; the last two may be {"prefix/": f}'
 )
 UNHEARD = 'a value does not fit the room\'s schema, and is left out: room.on("invalid") tells which and why'
 
