@@ -75,8 +75,8 @@ export class Checks {
    * @param {Uint8Array} payload
    * @param {string} [key]
    */
-  async require(payload, key) {
-    await (key === undefined ? requireFit(this.#schemas.messages, payload, "the message") : requireFit(this.#schemaOf(key), payload, `the value of "${key}"`));
+  require(payload, key) {
+    return key === undefined ? requireFit(this.#schemas.messages, payload, "the message") : requireFit(this.#schemaOf(key), payload, `the value of "${key}"`);
   }
 
   /** @param {Uint8Array} payload @param {string | null} key */

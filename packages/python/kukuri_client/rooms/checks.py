@@ -11,9 +11,7 @@ from typing import Any, TypedDict
 from kukuri_client.rooms.values import Entry, Message, Signal, decode
 
 MAX_REPORTED = 10_000
-USAGE = (
-    'schema is a function each for "messages", "state" and "signals"; the last two may be {"prefix/": f}'
-)
+USAGE = 'schema is a function each for "messages", "state" and "signals"; the last two may be {"prefix/": f}'
 UNHEARD = 'a value does not fit the room\'s schema, and is left out: room.on("invalid") tells which and why'
 
 LOG = logging.getLogger("kukuri")
