@@ -12,6 +12,7 @@ const PART_BYTES = 200_000; // below the 256 KiB of a room's message
 const TICKET_BYTES = 2048; // more than the longest ticket of a file
 const MAX_PARTS = 255;
 const RETRY_MS = 1000;
+const LIVE_BYTES = 8192; // A larger update travels only in the state where it can, or all who hear it might save a copy.
 
 const PREFIX = "yjs/";
 const KEY = /^(?<name>yjs\/[0-9a-f]+)(?:\/(?<index>\d+)\/(?<count>\d+))?$/; // a tail, or a part of a segment
@@ -32,6 +33,7 @@ export class RoomProvider extends ObservableV2 {
   #stops;
   #onError;
   #met = new Set();
+  #editors = new Map(); // member that runs a provider → whether it follows the state
   #parts = new Map(); // author → whether it is for all → the parts of a message so far
   #clients = new Map(); // author → its awareness clients
   #applying = null; // the author whose awareness is being applied
@@ -52,8 +54,10 @@ export class RoomProvider extends ObservableV2 {
     awareness.on("update", this.#onAwareness);
     if (warnOfSubdocs && doc.subdocs.size > 0) this.#onSubdocs();
     else if (warnOfSubdocs) doc.on("subdocs", this.#onSubdocs);
-    // What only the state has brought is missing at members that do not read it.
-    this.#store = new Store(room, doc, { origin: this, onError, onNews: () => this.#meetSoon(), onSynced: () => this.#setSynced(true) });
+    // What only the state has brought is missing at members that do not read it, and what it has refused at those that do.
+    const onNews = () => this.#meetSoon();
+    const onFailure = (error) => (this.#meetSoon(), onError(error));
+    this.#store = new Store(room, doc, { origin: this, onError: onFailure, onNews, onSynced: () => this.#setSynced(true) });
     this.loaded = this.#store.open();
     this.#stops = [
       room.on("gap", () => this.#meetAgain()),
@@ -135,19 +139,34 @@ export class RoomProvider extends ObservableV2 {
   /** A history holds every keystroke, deleted ones too, so it is used only in a room without state. */
   async #sendUnsent() {
     await this.loaded;
-    if (this.#unsent.length > 0) await this.#send(UPDATE, "", Y.mergeUpdates(this.#unsent.splice(0)), !this.#store.hasState && this.#room.settings?.history !== false);
+    if (this.#unsent.length === 0) return;
+    const update = Y.mergeUpdates(this.#unsent.splice(0));
+    if (this.#suitsState(update, this.#editors.keys()) && (await this.flush().then(() => true, () => false))) return;
+    await this.#send(UPDATE, "", update, !this.#store.hasState && this.#room.settings?.history !== false);
+  }
+
+  /** Whether to leave it to the state to bring this update to these members. */
+  #suitsState(update, members) {
+    return update.length > LIVE_BYTES && this.isKept && [...members].every((id) => this.#editors.get(id));
+  }
+
+  /** Sends our state vector, and whether we follow the state. */
+  #ask(kind, to) {
+    const follows = this.isKept && !this.#room.state.full;
+    void this.#send(kind, to, joined([Y.encodeStateVector(this.#doc), Uint8Array.of(Number(follows))]));
   }
 
   /** A member may be without the state, so everybody compares documents with each one that appears. */
   #meet(members) {
     const others = new Set(members.filter(({ own }) => !own).map(({ id }) => id));
-    for (const id of others) if (!this.#met.has(id)) void this.#send(ASK, id, Y.encodeStateVector(this.#doc));
+    for (const id of others) if (!this.#met.has(id)) this.#ask(ASK, id);
     for (const id of this.#met) {
       if (others.has(id)) continue;
       const clients = [...(this.#clients.get(id) ?? [])].filter((client) => client !== this.#doc.clientID);
       removeAwarenessStates(this.awareness, clients, this);
       this.#clients.delete(id);
       this.#parts.delete(id);
+      this.#editors.delete(id);
     }
     this.#met = others;
   }
@@ -160,7 +179,7 @@ export class RoomProvider extends ObservableV2 {
     clearTimeout(this.#retry);
     this.#retry = undefined;
     if (this.#stops.length === 0) return;
-    for (const id of this.#met) void this.#send(ASK, id, Y.encodeStateVector(this.#doc));
+    for (const id of this.#met) this.#ask(ASK, id);
   }
 
   async #read() {
@@ -195,8 +214,10 @@ export class RoomProvider extends ObservableV2 {
         this.#applying = null;
       }
     } else if (kind === ASK || kind === ASK_BACK) {
-      void this.#send(UPDATE, author, Y.encodeStateAsUpdate(this.#doc, body));
-      if (kind === ASK) void this.#send(ASK_BACK, author, Y.encodeStateVector(this.#doc));
+      this.#editors.set(author, followsState(body));
+      const missing = Y.encodeStateAsUpdate(this.#doc, body);
+      if (!this.#suitsState(missing, [author])) void this.#send(UPDATE, author, missing);
+      if (kind === ASK) this.#ask(ASK_BACK, author);
       // A new clock, because a member that has removed our state ignores the old one.
       this.awareness.setLocalState(this.awareness.getLocalState());
     }
@@ -529,6 +550,13 @@ class Store {
       }
     }
   }
+}
+
+/** Reads the byte behind a state vector, which is a count and two numbers for each client. */
+function followsState(body) {
+  const decoder = decoding.createDecoder(body);
+  for (let left = 2 * decoding.readVarUint(decoder); left > 0; left--) decoding.readVarUint(decoder);
+  return body[decoder.pos] === 1;
 }
 
 /** Yields the values of a segment. A file whose ticket were cut in two would count as unused. */
