@@ -13,6 +13,8 @@ const TICKET_BYTES = 2048; // more than the longest ticket of a file
 const MAX_PARTS = 255;
 const RETRY_MS = 1000;
 const LIVE_BYTES = 8192; // A larger update travels only in the state where it can, or all who hear it might save a copy.
+const SIGNAL_BYTES = 1024; // as many as a signal holds
+const AWARENESS_MS = 30; // the pause between two awareness updates
 
 const PREFIX = "yjs/";
 const KEY = /^(?<name>yjs\/[0-9a-f]+)(?:\/(?<index>\d+)\/(?<count>\d+))?$/; // a tail, or a part of a segment
@@ -60,6 +62,7 @@ export class RoomProvider extends ObservableV2 {
     this.#store = new Store(room, doc, { origin: this, onError: onFailure, onNews, onSynced: () => this.#setSynced(true) });
     this.loaded = this.#store.open();
     this.#stops = [
+      room.on("signal", (signal) => this.#hearSignal(signal)),
       room.on("gap", () => this.#meetAgain()),
       room.on("rejoin", () => this.#store.open().then(() => this.#meetAgain())),
     ];
@@ -91,7 +94,7 @@ export class RoomProvider extends ObservableV2 {
     removeAwarenessStates(this.awareness, others.filter((client) => client !== this.#doc.clientID), this);
     // Its timer would keep Node running. It is not destroyed, as the app may pass it to another provider.
     this.#ownAwareness?._checkInterval?.unref?.();
-    const goodbye = this.#send(AWARENESS, "", encodeAwarenessUpdate(this.awareness, [this.#doc.clientID], new Map()));
+    const goodbye = this.#announce(encodeAwarenessUpdate(this.awareness, [this.#doc.clientID], new Map()));
     this.#destroyed = Promise.all([goodbye, this.#sendUnsent(), this.#store.close()]).then(() => {});
     this.#setSynced(false);
     super.destroy();
@@ -134,7 +137,18 @@ export class RoomProvider extends ObservableV2 {
   };
 
   #sendUpdates = coalesced(() => this.#sendUnsent());
-  #sendAwareness = coalesced(() => this.#destroyed ?? this.#send(AWARENESS, "", encodeAwarenessUpdate(this.awareness, [this.#doc.clientID])));
+  #sendAwareness = coalesced(async () => {
+    if (this.#destroyed) return;
+    await this.#announce(encodeAwarenessUpdate(this.awareness, [this.#doc.clientID]));
+    await new Promise((resolve) => setTimeout(resolve, AWARENESS_MS));
+  });
+
+  /** Sends awareness as a signal, and as a message if it does not fit into one or misses an editor. Its clock puts the two in order. */
+  async #announce(update) {
+    if (this.#room.ruling) return;
+    const sent = update.length <= SIGNAL_BYTES && (await this.#room.signal(update, { key: PREFIX + this.#doc.clientID }).catch(() => null));
+    if (!sent || sent.reached < Math.max(sent.listeners, this.#editors.size)) await this.#send(AWARENESS, "", update);
+  }
 
   /** A history holds every keystroke, deleted ones too, so it is used only in a room without state. */
   async #sendUnsent() {
@@ -207,12 +221,7 @@ export class RoomProvider extends ObservableV2 {
       Y.applyUpdate(this.#doc, body, this);
       if (to) this.#setSynced(true);
     } else if (kind === AWARENESS) {
-      this.#applying = author;
-      try {
-        applyAwarenessUpdate(this.awareness, body, this);
-      } finally {
-        this.#applying = null;
-      }
+      this.#applyAwareness(author, body);
     } else if (kind === ASK || kind === ASK_BACK) {
       this.#editors.set(author, followsState(body));
       const missing = Y.encodeStateAsUpdate(this.#doc, body);
@@ -220,6 +229,23 @@ export class RoomProvider extends ObservableV2 {
       if (kind === ASK) this.#ask(ASK_BACK, author);
       // A new clock, because a member that has removed our state ignores the old one.
       this.awareness.setLocalState(this.awareness.getLocalState());
+    }
+  }
+
+  #hearSignal({ key, data, author }) {
+    try {
+      if (key?.startsWith(PREFIX) && ArrayBuffer.isView(data)) this.#applyAwareness(author, data);
+    } catch (error) {
+      this.#onError(new Error(`${author} has signalled something that is not Yjs`, { cause: error }));
+    }
+  }
+
+  #applyAwareness(author, update) {
+    this.#applying = author;
+    try {
+      applyAwarenessUpdate(this.awareness, update, this);
+    } finally {
+      this.#applying = null;
     }
   }
 

@@ -1,0 +1,24 @@
+import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import * as Y from "yjs";
+import { Kukuri } from "../../packages/node/client.mjs";
+import { config, groupOf } from "../../packages/node/testing/nodes.mjs";
+import { command, env } from "../../packages/node/testing/real_sidecar.mjs";
+const [file, cap, what, typing] = process.argv.slice(2);
+const { RoomProvider } = await import(file);
+const nodes = await Promise.all([0,1,2,3].map(() => Kukuri.open({ app: "t", ephemeral: true, command, env, config: { ...config, bandwidth: { up_bytes_per_s: +cap } } })));
+const rooms = await groupOf(nodes);
+const docs = rooms.map(() => new Y.Doc());
+const ps = rooms.map((r, i) => new RoomProvider(r, docs[i]));
+while (!ps.every((p) => p.synced && p.awareness.getStates().size === 4)) await sleep(50);
+await sleep(1500);
+const out = async () => (await Promise.all(nodes.map((n) => n.call("metrics.get")))).map((m) => m.gossip.bytes_out);
+const sum = (a) => a.reduce((x, y) => x + y);
+const before = await out(), t0 = Date.now();
+if (what === "text") docs[0].getText().insert(0, randomBytes(5e5).toString("hex")); else docs[0].getMap().set("p", new Uint8Array(randomBytes(1e6)));
+const has = (d) => what === "text" ? d.getText().length === 1e6 : d.getMap().has("p");
+let at, last = 0, quiet = 0;
+while (quiet < 8 || !at) { await sleep(500); if (typing && Date.now()-t0 < 10000) for (const d of docs) d.getText("t").insert(0, "a"); if (!at && docs.every(has)) at = Date.now() - t0; const now = sum(await out()); quiet = now - last < 20000 ? quiet + 1 : 0; last = now; if (Date.now()-t0>100000) break }
+const after = await out();
+console.log(process.argv.slice(2).join(" "), "MB", ((sum(after) - sum(before)) / 1e6).toFixed(1), after.map((x, i) => ((x - before[i]) / 1e6).toFixed(1)), "seen ms", at, "end", Date.now()-t0, "state MB", (await rooms[0].state.list()).reduce((s, e) => s + e.value.length, 0) / 1e6);
+await Promise.all(ps.map((p) => p.destroy())); await Promise.all(nodes.map((n) => n.close()));
