@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 SCREENSHOTS = ROOT / ".cache/template"
 STORIES = ("admin", "member", "using", "unsaved", "leave", "upload", "move", "pictures", "groups")
-STORIES += ("place", "drafts")
+STORIES += ("place", "drafts", "typing")
 MAX_PICTURE_BYTES = 100_000
 
 
@@ -57,6 +57,10 @@ def test_the_pictures_of_the_manual_can_be_made(project: Path, tmp_path: Path) -
 
 def test_the_page_takes_everyday_input(project: Path) -> None:
     run(project, "using_page.mjs")
+
+
+def test_the_chat_shows_who_is_typing(project: Path) -> None:
+    run(project, "typing_page.mjs")
 
 
 def test_the_chat_keeps_the_readers_place(project: Path) -> None:

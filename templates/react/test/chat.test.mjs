@@ -62,6 +62,11 @@ test("Ada invites Ben, and they talk", { timeout: 300_000 }, async (t) => {
   await type(ben, "Your name", "Ben");
   await sees(ada, /Ada, Ben|Ben, Ada/);
 
+  // Ben sees that Ada is typing, until she pauses.
+  await ada.getByLabel("Message", { exact: true }).fill("Back");
+  await sees(ben, "Ada is typing…");
+  await sees(ben, "Ada is online");
+
   // A message, an edit and a reaction.
   await type(ada, "Message", "Back at <b>six</b>");
   await sees(ben, "Back at <b>six</b>");

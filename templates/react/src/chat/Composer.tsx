@@ -3,6 +3,7 @@ import { Form, type RoomInfo, useAccount, useAction, useName, useRoom } from "ku
 import { type Connection, type Group, MAX_FILE_MB, mayTakePart } from "../model";
 import { NameForm } from "../shared/NameForm";
 import { Greeting } from "./Greeting";
+import { signalTyping } from "./typing";
 
 const REQUEST_STATES = {
   unsent: "Stay online until a member has your request.",
@@ -43,6 +44,7 @@ export function Composer({ node, room, onSent }: Props) {
   const { run, problem, clear } = useAction();
 
   async function send(text: string) {
+    signalTyping(room, false);
     await room.send({ text });
     clear();
     onSent();
@@ -86,16 +88,18 @@ export function Composer({ node, room, onSent }: Props) {
           onChange={(event) => run(() => share(event.target))}
         />
       </label>
-      <Form
-        autoFocus
-        multiline
-        className="form"
-        label="Message"
-        button="Send"
-        room={room}
-        draftKey="draft"
-        onSave={send}
-      />
+      <div className="draft" onInput={() => signalTyping(room, true)}>
+        <Form
+          autoFocus
+          multiline
+          className="form"
+          label="Message"
+          button="Send"
+          room={room}
+          draftKey="draft"
+          onSave={send}
+        />
+      </div>
       {problem && <p role="alert">{problem}</p>}
     </>
   );
