@@ -7,6 +7,7 @@ import { Badge, TextForm, Title, useAction } from "./controls";
 import { addCard, addColumns, cardOf, moveCard, type BoardRoom, type Card, type Column, type Lane, type Place } from "./model";
 import { sorted } from "./order";
 import { Avatar } from "./People";
+import { Pointers, pointing } from "./Pointers";
 import { useUnread } from "./unread";
 
 const DRAGGED = "application/x-board-card";
@@ -51,9 +52,9 @@ export function Columns({ room }: { room: BoardRoom }) {
   return (
     <>
       {error ? <p role="alert">{error.message}</p> : problem}
-      <div className="columns" onDragEnd={() => setTarget("")}>
+      <div className="columns" onDragEnd={() => setTarget("")} {...pointing(room)}>
         {lanes.map((lane) => (
-          <section key={lane.key} aria-label={lane.value.title} onDragEnter={(event) => hover(event, lane)} onDragOver={(event) => hover(event, lane)} onDrop={(event) => drop(event, lane)}>
+          <section key={lane.key} data-spot={lane.key} aria-label={lane.value.title} onDragEnter={(event) => hover(event, lane)} onDragOver={(event) => hover(event, lane)} onDrop={(event) => drop(event, lane)}>
             <header>
               <Title label="Column name" value={lane.value.title} onSave={(title) => room.state.set(lane.key, { ...lane.value, title })} />
               {lane.cards.length || <button className="quiet" aria-label="Delete column" onClick={() => run(() => room.state.delete(lane.key))}>×</button>}
@@ -68,6 +69,7 @@ export function Columns({ room }: { room: BoardRoom }) {
         ))}
         <TextForm label="Add a column" button="Add" onSave={(title) => addColumns(room, [title], lanes)} />
       </div>
+      <Pointers room={room} />
       {open && <CardDialog room={room} card={open} lanes={lanes} hasUnread={unread.includes(openId)} onClose={() => setOpenId("")} />}
     </>
   );
@@ -85,7 +87,7 @@ const Tile = memo(function Tile({ room, id, title, unread, isTarget, onOpen }: T
   const comments = useEntries<string>(room, `comment/${id}/`).data;
   const writers = [...new Set(comments.map(({ person }) => person))].sort().slice(0, 3);
   return (
-    <li className="card" data-target={isTarget} draggable onDragStart={(event) => event.dataTransfer.setData(DRAGGED, id)} onClick={() => onOpen(id)}>
+    <li className="card" data-spot={id} data-target={isTarget} draggable onDragStart={(event) => event.dataTransfer.setData(DRAGGED, id)} onClick={() => onOpen(id)}>
       {cover && <Picture room={room} file={cover.value} />}
       <button>{title}</button>
       {comments.length > 0 && (

@@ -10,10 +10,14 @@ export function Name({ room, person }: Who) {
   return <bdi>{useName(room, person).data ?? "Somebody"}</bdi>;
 }
 
+export function useColor(room: BoardRoom, person: Who["person"]) {
+  const index = usePeople(room).data.findIndex((one) => one.person === person);
+  return index < 0 ? "#ccc" : `hsl(${22 + index * 137.5} 62% 76%)`; // The golden angle keeps the hues apart.
+}
+
 export function Avatar({ room, person }: Who) {
   const [initial] = useName(room, person).data ?? "?";
-  const index = usePeople(room).data.findIndex((one) => one.person === person);
-  const background = index < 0 ? "#ccc" : `hsl(${22 + index * 137.5} 62% 76%)`; // The golden angle keeps the hues apart.
+  const background = useColor(room, person);
   return <span className="avatar" aria-hidden style={{ background }}>{initial}</span>;
 }
 

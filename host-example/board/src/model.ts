@@ -14,6 +14,7 @@ const column = z.object({ title, order });
 const place = z.object({ column: z.string(), order });
 const picture = z.object({ name: z.string(), size: z.int().max(PICTURE_MB * 1e6), hash: z.string(), ticket: z.string(), type: z.string().optional() });
 const activity = z.object({ did: z.enum(["added", "moved", "deleted"]), card: title, to: title.optional() });
+const pointer = z.object({ spot: z.string(), x: z.number(), y: z.number() });
 
 const state = {
   "column/": column,
@@ -23,10 +24,11 @@ const state = {
   "picture/": picture,
   "~/read/": z.array(z.string()),
 };
-export const BOARD_OPTIONS = { names: true, freeFiles: true, schema: { state, messages: activity } };
+export const BOARD_OPTIONS = { names: true, freeFiles: true, schema: { state, messages: activity, signals: { pointer: pointer.nullable() } } };
 
 export type Column = z.infer<typeof column>;
 export type Place = z.infer<typeof place>;
+export type Pointer = z.infer<typeof pointer>;
 export type BoardRoom = Room<z.infer<typeof activity>>;
 export type Card = { id: string; title: string; value: Place };
 /** A column with its cards in order. */

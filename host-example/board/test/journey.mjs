@@ -95,6 +95,18 @@ step("Ada creates a board and invites Ben", async () => {
   await eventually(ben.cards, { "To do": [SEEDS, FENCE, BARREL, PARTY, KEYS], Doing: [BEDS], Done: [] });
 });
 
+step("each sees the other's pointer at the same card, also in a window of another width", async () => {
+  await ben.page.setViewportSize({ width: 1100, height: 760 });
+  for (const [one, other, name, title] of [[ben, ada, "Ben", BEDS], [ada, ben, "Ada", FENCE], [ben, ada, "Ben", PARTY]]) {
+    await one.card(title).hover();
+    await eventually(other.pointers, [[name, title]]);
+  }
+  await ada.screenshot("pointers");
+  await ben.page.setViewportSize({ width: 1280, height: 760 });
+  await ben.page.locator(".brand").hover();
+  await eventually(ada.pointers, []);
+});
+
 step("both move cards while Ben is offline, and end with the same board", async () => {
   await ben.page.getByRole("switch").click();
   await ben.sees("Offline:");

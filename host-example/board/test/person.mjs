@@ -68,6 +68,16 @@ export class Person {
       Object.fromEntries(columns.map((column) => [column.ariaLabel, Array.from(column.querySelectorAll(".card > button"), (card) => card.textContent)])),
     );
 
+  /** Returns the name at each of the others' pointers, and the title of the card under its tip. */
+  pointers = () =>
+    this.page.locator(".pointer").evaluateAll((all) =>
+      all.map((pointer) => {
+        const { left, top } = pointer.getBoundingClientRect();
+        const margin = parseFloat(getComputedStyle(pointer).margin);
+        return [pointer.textContent, document.elementFromPoint(left - margin, top - margin)?.closest(".card")?.querySelector("button").textContent];
+      }),
+    );
+
   pictureWidths = () => this.page.locator(".card img").evaluateAll((all) => all.map((img) => img.naturalWidth));
 
   async screenshot(name) {
