@@ -1,5 +1,5 @@
 import { useSignals } from "kukuri-sidecar/react";
-import { useEffect, useReducer } from "react";
+import { useEffect, useState } from "react";
 
 import type { Group } from "../model";
 
@@ -14,12 +14,14 @@ export function signalTyping(room: Group, isTyping: boolean) {
 /** Returns the people who are typing. */
 export function useTyping(room: Group) {
   const signals = useSignals(room, "typing").data;
-  const typing = signals.filter(({ data, time }) => data === true && Date.now() < time + PAUSE_MS);
-  const [, renderAgain] = useReducer((count) => count + 1, 0);
+  const [now, setNow] = useState(Date.now);
   useEffect(() => {
-    if (typing.length === 0) return;
-    const timer = setTimeout(renderAgain, 1000);
-    return () => clearTimeout(timer);
-  });
+    const timers = signals.map(({ time }) => {
+      const end = time + PAUSE_MS;
+      return setTimeout(() => setNow((before) => Math.max(before, end)), end - Date.now());
+    });
+    return () => timers.forEach(clearTimeout);
+  }, [signals]);
+  const typing = signals.filter(({ data, time }) => data === true && now < time + PAUSE_MS);
   return new Set(typing.map(({ person }) => person));
 }
