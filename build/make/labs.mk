@@ -93,6 +93,9 @@ long-log: $(CAN_TEST) ## [ARGS="--devices 100 --removals 40 --kb-per-s 8"]: how 
 worst-line: $(CAN_TEST) ## [ARGS="--seeds 20"]: how long does a first meeting take at 64 kbit/s, a round trip of 2.5 s and 5 % loss in the town?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.town.worst_line $(ARGS)
 
+sim-live: $(CAN_TEST) ## [ARGS="--only ways transfers --seed 7"]: cursors and voice in the town: delay, upload and loss of signals, beside messages and bare datagrams
+	PYTHONPATH=sidecar:tests $(PY) -m sim.town.live $(ARGS)
+
 sim-crowd: $(CAN_TEST) ## [NODES="100 1000 10000"] [ARGS="--seed 7"]: a signed topic with churn in which a fifth of the members write: losses, bytes, memory
 	PYTHONPATH=sidecar:tests $(PY) -m sim.crowd $(if $(NODES),--nodes $(NODES)) $(ARGS)
 

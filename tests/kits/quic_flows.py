@@ -19,8 +19,13 @@ class Outcome:
         return sum(self.shares)
 
 
-def transfer(bits_per_s, rtt_s, buffer_s, seconds, *, flows=(NAME,), apart_s=0.0, loss=0.0, seed=1, **way):
-    """Start the flows ``apart_s`` apart, then measure for ``seconds``. ``way`` sets the uplink."""
+def transfer(
+    bits_per_s, rtt_s, buffer_s, seconds, *, flows=(NAME,), apart_s=0.0, loss=0.0, seed=1, is_live=False, **way
+):
+    """Start the flows ``apart_s`` apart, then measure for ``seconds``. ``way`` sets the uplink.
+
+    With ``is_live``, the first flow also carries ten signals a second.
+    """
     net = QuicNet(seed, latency_s=rtt_s / 2, loss=loss, bandwidth_bps=bits_per_s, queue_s=buffer_s)
     net.is_recording = False
     vars(net.up).update(way)
@@ -35,6 +40,9 @@ def transfer(bits_per_s, rtt_s, buffer_s, seconds, *, flows=(NAME,), apart_s=0.0
                 if dialled.backlog(up) < MIB - 65_536:
                     dialled.send(up, bytes(MIB - dialled.backlog(up)), is_end=False)
                     client.pump()
+            if is_live:
+                senders[0][1].send_signal(0, b"here", net.now + 0.2)
+                senders[0][0].pump()
             net.run(0.1, max_steps=2_000_000)
             waits.append(net.up.queued_s(net.now))
             server.received.clear()

@@ -96,7 +96,7 @@ OF_ONE = """
     proto.gossip.config.max_peer_data_bytes proto.gossip.config.max_sources_per_id
     proto.gossip.plumtree.MAX_ROUND proto.quic.admission.MAX_RESET_BYTES proto.quic.bounded.MAX_CRYPTO_BYTES
     proto.quic.bounded.MAX_CRYPTO_RANGES proto.quic.bounded.MAX_RANGES proto.quic.bounded.MAX_SIZES
-    proto.quic.congestion.MAX_RANDOM_LOSS
+    proto.quic.congestion.MAX_RANDOM_LOSS proto.quic.signal_queue.MAX_WAITING
     proto.quic.connection.MAX_REASON_BYTES proto.quic.limits.max_candidates proto.quic.paths.MAX_TRIALS
     proto.quic.limits.max_datagram_bytes
     proto.quic.limits.max_half_open_per_ip proto.quic.limits.max_stream_backlog_bytes

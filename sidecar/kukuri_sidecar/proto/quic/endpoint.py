@@ -26,6 +26,7 @@ from kukuri_sidecar.proto.quic.connection import KEEP_ALIVE_JITTER, ConnectionCo
 from kukuri_sidecar.proto.quic.counters import QuicCounters
 from kukuri_sidecar.proto.quic.events import Closed, DialFailed, LossKind, QuicEvent
 from kukuri_sidecar.proto.quic.fast_send import FastConnection
+from kukuri_sidecar.proto.quic.headroom import LiveLine
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.proto.quic.min_rtt import Drains
 from kukuri_sidecar.proto.quic.multipath import MultipathConnection
@@ -71,8 +72,9 @@ class EndpointCore:
         self._secret = secret
         self._alpns = list(alpns)
         self._limits = limits
+        fast = partial(FastConnection, drains=Drains(), line=LiveLine())
         self._connection_class: Callable[..., MultipathConnection] = (
-            partial(FastConnection, drains=Drains()) if limits.has_fast_paths else MultipathConnection
+            fast if limits.has_fast_paths else MultipathConnection
         )
         self._reset_key = hmac.digest(secret.seed, RESET_KEY_LABEL, "sha256")
         self._farewells: dict[int, ClosedConnection] = {}

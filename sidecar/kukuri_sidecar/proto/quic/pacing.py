@@ -46,7 +46,7 @@ class Pacer:
             smoothed_rtt = min(smoothed_rtt, self._model.rtt_s)
         rate = RATE_GAIN * congestion_window / max(smoothed_rtt, MIN_PACKET_S)
         if self._model is not None:
-            rate = min(rate, self._model.pace_bytes_per_s)
+            rate = min(rate, self._model.pace_bytes_per_s, self._model.live_pace_bytes_per_s)
         size = self.max_datagram_size
         self.packet_time = min(max(size / rate, MIN_PACKET_S), MAX_PACKET_S)
         # This is aioquic's formula for the burst size.
