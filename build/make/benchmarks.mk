@@ -92,11 +92,14 @@ bench-import: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore
 bench-tables: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: CPU time to load rows into TinyBase, and for one change, beside the last release
 	@release=$$(PYTHONPATH=tests $(PY) -m peers.released --frozen) && eval "node tests/bench/tables.mjs $$release $(ARGS)"
 
-tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/package-lock.json | .cache/runtimes/.ready
-	cd tests/bench/hypercore && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error
+tests/bench/%/node_modules/.package-lock.json: tests/bench/%/package-lock.json | .cache/runtimes/.ready
+	cd tests/bench/$* && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error
 	@touch $@
 
 ##@ Benchmarks of messages under load
+bench-live: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) .cache/runtimes/.ready tests/bench/hyperswarm/node_modules/.package-lock.json ## [ARGS="--source --seconds 3 --turns 1"]: cursors and voice among six: delay and CPU time, beside hyperswarm
+	PYTHONPATH=sidecar:tests $(PY) -m bench.live $(ARGS)
+
 soak: $(CAN_TEST) $(if $(SHIPPED),dist/$(OWN_PLATFORM)/start,$(BINARY)) ## [MINUTES=60] [RATE=1000] [SHIPPED=1] [ARGS="--talkers 2"]: memory of a sidecar with 50 peers, some of which keep talking (root)
 	@build/need.sh cargo
 	@tests/peers/build_rust_peers.sh --release

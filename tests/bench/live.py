@@ -71,7 +71,8 @@ def sidecars(line: Sequence[str], method: str, stack: ExitStack) -> Party:
     if method == "topic.publish":
         time.sleep(WARM_S)
         return Party(
-            members, lambda text, _: request(method, {"topic_id": topic_id, "payload_b64": text, "keep": False})
+            members,
+            lambda text, _: request(method, {"topic_id": topic_id, "payload_b64": text, "keep": False}),
         )
     hello = {"topic_id": topic_id, "payload_b64": ""}
     wait_until(lambda: {call(one, method, **hello)["reached"] for one in members} == {MEMBERS - 1})
@@ -127,7 +128,9 @@ def play(party: Party, load: Load, seconds: float, rng: Random) -> Outcome:
             number = int.from_bytes(payload[4:8])
             delays_ms.setdefault((pipe, number), 1000 * (at - sent_at[number]))
     lost = 1 - len(delays_ms) / (len(plan) * (MEMBERS - 1))
-    return Outcome(median(delays_ms.values()), quantile(delays_ms.values(), 0.99), lost, cpu_s / took_s / MEMBERS)
+    return Outcome(
+        median(delays_ms.values()), quantile(delays_ms.values(), 0.99), lost, cpu_s / took_s / MEMBERS
+    )
 
 
 def main() -> bool:
@@ -143,7 +146,9 @@ def main() -> bool:
         "hyperswarm, streams": partial(hyperswarms, "stream"),
         "hyperswarm, datagrams": partial(hyperswarms, "datagrams"),
     }
-    turns: dict[tuple[Load, str], list[Outcome]] = {(load, way): [] for load in (CURSORS, VOICE) for way in ways}
+    turns: dict[tuple[Load, str], list[Outcome]] = {
+        (load, way): [] for load in (CURSORS, VOICE) for way in ways
+    }
     rng = Random(0)
     for _ in range(options.turns):
         for way, gather in ways.items():

@@ -67,6 +67,8 @@ _OVERRIDDEN: dict[str, str] = {
 
 # Source hashes of the aioquic methods that we do not override but whose behaviour we rely on.
 _RELIED_ON: dict[str, str] = {
+    # We call it after shrinking the datagram size ourselves.
+    "QuicConnection._discard_oversized_datagrams": "8fe8a185b57098b0",
     # It must refuse a client that sends no key.
     "Context._server_handle_certificate": "3146dcce9e8c67c3",
     # It drops the data that still arrives, and reports the final size in one reset.
@@ -123,6 +125,8 @@ _RELIED_ON: dict[str, str] = {
 # Source hashes of the aioquic methods that fast_*.py reimplements for common packets. If a method changes,
 # our reimplementation must change to match.
 _BYPASSED: dict[str, str] = {
+    # Our fast path writes this frame in ``FastConnection.send_signals``.
+    "QuicConnection._write_datagram_frame": "ec62fd6f1ce24a10",
     # Our fast path reimplements this method in ``_take_packets`` and ``_record``.
     "QuicConnection.receive_datagram": "1f37693f260708de",
     # Our fast path reimplements this method in ``FastConnection.datagrams_to_send``.

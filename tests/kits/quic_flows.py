@@ -20,7 +20,17 @@ class Outcome:
 
 
 def transfer(
-    bits_per_s, rtt_s, buffer_s, seconds, *, flows=(NAME,), apart_s=0.0, loss=0.0, seed=1, is_live=False, **way
+    bits_per_s,
+    rtt_s,
+    buffer_s,
+    seconds,
+    *,
+    flows=(NAME,),
+    apart_s=0.0,
+    loss=0.0,
+    seed=1,
+    is_live=False,
+    **way,
 ):
     """Start the flows ``apart_s`` apart, then measure for ``seconds``. ``way`` sets the uplink.
 

@@ -101,7 +101,9 @@ class Party:
         config = {"relay": {"mode": "only"}} if case.is_relayed else {}
         capped = config | {"bandwidth": {"up_bytes_per_s": case.cap_bytes_per_s}}
         lines = [Line(round_trip_s=one, buffer_s=BUFFER_S) for one in ROUND_TRIPS_S[: case.members]]
-        founder, *guests = [await town.laptop(config if town.laptops else capped, line=line).start() for line in lines]
+        founder, *guests = [
+            await town.laptop(config if town.laptops else capped, line=line).start() for line in lines
+        ]
         await sleep(2)
         self.topic_id = await founder.join(**town.new_room())
         for guest in guests:
@@ -141,7 +143,9 @@ class Party:
         for _ in range(count := self.case.bulk_bytes // MESSAGE_BYTES):
             await author.say(self.topic_id, self.town.rng.randbytes(MESSAGE_BYTES), if_busy="wait")
         for one in others:
-            while sum(len(getattr(event, "payload_b64", b"")) == MESSAGE_BYTES for event in one.events) < count:
+            while (
+                sum(len(getattr(event, "payload_b64", b"")) == MESSAGE_BYTES for event in one.events) < count
+            ):
                 await sleep(0.1)
 
     async def _listen(self, number, laptop):
@@ -176,7 +180,9 @@ class Party:
     async def _send(self, laptop, payload):
         if self.case.way == SIGNALS:
             text = b64encode(payload).decode()
-            await laptop.call("topic.signal", topic_id=self.topic_id, key=self.case.load.key, payload_b64=text)
+            await laptop.call(
+                "topic.signal", topic_id=self.topic_id, key=self.case.load.key, payload_b64=text
+            )
         elif self.case.way == MESSAGES:
             with suppress(NoNeighbors, RateLimited):
                 await laptop.say(self.topic_id, payload, keep=False)
@@ -268,15 +274,21 @@ def transfers(seed):
         yield Row(f"the time for {name}", text, *(budget if bulk == "file" else ()))
 
 
+def caps(seed):
+    for bulk in ("file", "messages"):
+        got = run(steady, seed, Case(members=3, cap_bytes_per_s=50_000, bulk=bulk, bulk_bytes=200_000))
+        yield Row(f"capped at 400 kbit/s, beside 200 kB: {bulk}", str(got.from_first))
+
+
 def outages(seed):
-    for way in (SIGNALS, MESSAGES):
-        stale, fresh_s = run(outage, seed, Case(way=way))
+    for load, way in ((CURSORS, SIGNALS), (VOICE, SIGNALS), (CURSORS, MESSAGES)):
+        stale, fresh_s = run(outage, seed, Case(load, way, seconds=6))
         budget = (f"none, {MOST_RECOVERY_S:.0f} s", not stale and fresh_s <= MOST_RECOVERY_S)
-        text = f"{stale} old cursors, a new one after {fresh_s:.2f} s"
-        yield Row(f"after {OUTAGE_S:.0f} s without a line: {way}", text, *(budget if way == SIGNALS else ()))
+        text = f"{stale} old ones, a new one after {fresh_s:.2f} s"
+        yield Row(f"{load.name} after an outage: {way}", text, *(budget if way == SIGNALS else ()))
 
 
-PARTS = {part.__name__: part for part in (ways, losses, transfers, outages)}
+PARTS = {part.__name__: part for part in (ways, losses, transfers, caps, outages)}
 
 
 def rows_of(seed, part):

@@ -29,7 +29,9 @@ class LiveLine:
         self.until = now + LIVE_S
 
 
-def live_window(window_bytes: float, most_bytes: int, *, rtt_s: float, allowed_s: float, is_busy: bool) -> float:
+def live_window(
+    window_bytes: float, most_bytes: int, *, rtt_s: float, allowed_s: float, is_busy: bool
+) -> float:
     """Return the window for the next round, or ``inf`` if the congestion window, ``most_bytes``, is small enough.
 
     ``rtt_s`` is the lowest RTT of the round that has ended.

@@ -9,6 +9,9 @@ from collections.abc import Hashable
 
 # Ours: 200 ms of one topic's signals without a key, and all of its keys, with room to spare.
 MAX_WAITING = 128
+# Ours: to a silent peer, a packet passes the full window this often. After an outage, the next probe timeout
+# may be seconds away, and only an ACK frees the window.
+PROBE_S = 0.25
 OVERHEAD_BYTES = 32  # A short header, the AEAD tag, and the frame's type and length.
 
 
@@ -37,7 +40,9 @@ class SignalQueue:
             self._passed_bytes, self._stream_bytes = 0, stream_bytes
         if self._passed_bytes < window_bytes // 2:
             return free_bytes + packet_bytes
-        if free_bytes >= packet_bytes:  # One turn is enough, as streams may wait for their pace or for credit.
+        if (
+            free_bytes >= packet_bytes
+        ):  # One turn is enough, as streams may wait for their pace or for credit.
             self._passed_bytes = 0
         return free_bytes - packet_bytes
 
