@@ -160,7 +160,8 @@ def main() -> bool:
     rows = []
     for (load, way), outcomes in turns.items():
         got = Outcome(*map(median, zip(*outcomes, strict=True)))
-        text = f"{got.median_ms:.1f} / {got.p99_ms:.1f} ms, {100 * got.lost:.1f} % lost, {100 * got.cpu_share:.1f} % CPU"
+        text = f"{got.median_ms:.1f} / {got.p99_ms:.1f} ms, {100 * got.lost:.1f} % lost"
+        text += f", {100 * got.cpu_share:.1f} % CPU"
         budget = (f"{100 * MOST_LOST:.0f} % lost", got.lost <= MOST_LOST) if way == "signals" else ()
         rows.append(Row(f"{load.name}: {way}", text, *budget))
     print(table(rows))

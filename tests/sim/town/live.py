@@ -20,6 +20,7 @@ import anyio
 from bench.rows import Row, quantile, table
 from kukuri_sidecar.errors import NoNeighbors, RateLimited
 from sim.town.internet import Line
+from sim.town.streams import seconds_until
 from sim.town.town import run
 
 SIGNALS, MESSAGES, DATAGRAMS = "signals", "keep: false", "bare datagrams"
@@ -142,11 +143,13 @@ class Party:
         author, *others = self.town.laptops
         for _ in range(count := self.case.bulk_bytes // MESSAGE_BYTES):
             await author.say(self.topic_id, self.town.rng.randbytes(MESSAGE_BYTES), if_busy="wait")
-        for one in others:
-            while (
-                sum(len(getattr(event, "payload_b64", b"")) == MESSAGE_BYTES for event in one.events) < count
-            ):
-                await sleep(0.1)
+
+        def has_all(member):
+            return (
+                sum(len(getattr(one, "payload_b64", b"")) == MESSAGE_BYTES for one in member.events) >= count
+            )
+
+        await seconds_until(self.town, lambda: all(map(has_all, others)), inf)
 
     async def _listen(self, number, laptop):
         def hear(payload):

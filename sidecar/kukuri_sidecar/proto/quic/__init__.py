@@ -11,7 +11,7 @@ Other modules subclass aioquic:
 
 - ``rpk`` authenticates both sides by raw public keys.
 - ``bounded`` grants flow control credit only for data that the application has read.
-- ``congestion`` tolerates random loss. With ``headroom``, it leaves room for what waits in a ``signal_queue``.
+- ``congestion`` tolerates random loss. With ``headroom``, it leaves room for a ``signal_queue``.
 - ``multipath`` and ``migration`` implement the QUIC extensions needed to reach an iroh node behind a NAT.
 - ``address_discovery`` asks a relay for our public address.
 

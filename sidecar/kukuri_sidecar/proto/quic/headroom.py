@@ -1,9 +1,9 @@
 """Slows stream data down while the endpoint sends signals, so that those meet a short queue and are not lost.
 
-A smaller congestion window cannot do that. The least windows of five connections overflow the buffer of a line
-of 1 Mbit/s, and less than that would wait for delayed ACKs. So each connection keeps a window of its own, which
-follows the queue as in FAST TCP, may be less than a packet, and only sets the pace. A connection whose path has
-no queue is not held back.
+A smaller congestion window alone cannot do that. The least windows of five connections overflow the buffer of
+a line of 1 Mbit/s, and smaller ones would wait for delayed ACKs. So each connection has a second window,
+which follows the queue as in FAST TCP, may be less than a packet, and only sets the pace. A connection whose
+path has no queue is not held back.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ class LiveLine:
 def live_window(
     window_bytes: float, most_bytes: int, *, rtt_s: float, allowed_s: float, is_busy: bool
 ) -> float:
-    """Return the window for the next round, or ``inf`` if the congestion window, ``most_bytes``, is small enough.
+    """Return the window for the next round, or ``inf`` if the congestion window is small enough.
 
-    ``rtt_s`` is the lowest RTT of the round that has ended.
+    ``most_bytes`` is the congestion window, and ``rtt_s`` the lowest RTT of the round that has ended.
     """
     if rtt_s <= allowed_s and window_bytes >= most_bytes:
         return inf

@@ -16,7 +16,7 @@ OVERHEAD_BYTES = 32  # A short header, the AEAD tag, and the frame's type and le
 
 
 class SignalQueue:
-    """Signals leave in order, ahead of stream data. Having kept that back for half a window, they let it pass."""
+    """Signals leave in order and ahead of stream data, but let that pass after half a window."""
 
     __slots__ = ("_passed_bytes", "_stream_bytes", "waiting")
 
@@ -32,9 +32,9 @@ class SignalQueue:
             del self.waiting[next(iter(self.waiting))]
 
     def room(self, window_bytes: int, free_bytes: int, packet_bytes: int, stream_bytes: int | None) -> int:
-        """Return how much signals may send. ``stream_bytes`` counts what streams have sent; None if none waits.
+        """Return how much signals may send. Streams fill the window, so signals get one packet beyond it.
 
-        Streams stop when the window is full, so the packet that signals may send beyond it is theirs alone.
+        ``stream_bytes`` counts all that the streams have sent, and is None if none of them waits.
         """
         if stream_bytes is None or stream_bytes != self._stream_bytes:
             self._passed_bytes, self._stream_bytes = 0, stream_bytes
@@ -47,7 +47,7 @@ class SignalQueue:
         return free_bytes - packet_bytes
 
     def take(self, now: float, room_bytes: float, largest_bytes: int) -> list[bytes]:
-        """Remove and return the first signals that fit. Drop those that are too old, or too large for the path."""
+        """Remove and return the first signals that fit. Drop those that are too old or too large."""
         ready = []
         for slot, (data, until) in list(self.waiting.items()):
             if now < until and len(data) <= largest_bytes:
