@@ -78,7 +78,7 @@ def test_which_arrival_is_delivered(earlier, arrival, is_new):
         "the cap has room": (0, 10_000, True),
         "within the share": (0.1, 100, True),
         "above the share": (0.1, 10_000, False),
-        "it would be stale": (STALE_S, 0, False),
+        "a burst of messages has overdrawn the cap": (10 * STALE_S, 0, True),
     },
 )
 def test_when_a_signal_passes_the_upload_cap(cap_wait_s, spent_bytes, is_allowed):
