@@ -14,7 +14,7 @@ export class Requests {
   #node;
   #room;
   #handlers = new Map();
-  #own = null; // While the room listens to signals: its own handlers, by name.
+  #listens = false; // to signals
   #abandoned = null; // the ids of the requests that were running when the room ended
   #running = new Map(); // request id → the AbortController of its handler
   #declared = Promise.resolve();
@@ -35,11 +35,11 @@ export class Requests {
     });
   }
 
-  /** Asks for signals, or with null for no more. A handler of `own` answers at once, and declines with undefined. */
-  async listen(own) {
+  /** Asks for signals, or for no more. */
+  async listen(listens) {
     await this.#declare(() => {
-      this.#own = own;
-      return () => (this.#own = null);
+      this.#listens = listens;
+      return () => (this.#listens = false);
     });
   }
 
@@ -136,7 +136,7 @@ export class Requests {
   }
 
   #declaration() {
-    return { owner: this.#node.name, names: [...this.#handlers.keys(), ...Object.keys(this.#own ?? {})], messages: true, ...(this.#own && { signals: true }) };
+    return { owner: this.#node.name, names: [...this.#handlers.keys()], messages: true, ...(this.#listens && { signals: true }) };
   }
 
   async #call(method, params, timeoutMs) {
@@ -156,7 +156,7 @@ export class Requests {
     const [handler, controller] = [this.#handlers.get(event.name), new AbortController()];
     this.#running.set(event.request_id, controller);
     try {
-      if (!handler) return void (await this.#respond(event, this.#ownOutcome(event)));
+      if (!handler) return void (await this.#respond(event, { declined: true }));
       const answer = await handler(decode(fromBase64(event.payload_b64)), event.endpoint_id, controller.signal, event.person ?? undefined);
       if (this.#abandoned) return; // The handler was cut short, so its result is no answer.
       await this.#respond(event, { payload_b64: toBase64(encode(answer ?? null, "an answer")) });
@@ -165,11 +165,6 @@ export class Requests {
     } finally {
       this.#running.delete(event.request_id);
     }
-  }
-
-  #ownOutcome({ name, payload_b64, endpoint_id }) {
-    const answer = Object.hasOwn(this.#own ?? {}, name) ? this.#own[name](decode(fromBase64(payload_b64)), endpoint_id) : undefined;
-    return answer === undefined ? { declined: true } : { payload_b64: toBase64(encode(answer)) };
   }
 
   #respond({ request_id }, outcome) {

@@ -7,14 +7,12 @@ import { warnOnce } from "./warnings.mjs";
 /** @typedef {import("./schema.d.cts").TopicSignalEvent & { ts_ms: number }} Told */
 /** @typedef {(signal: RoomSignal) => void} Listener */
 
-/** The sidecar tells a value once, so a window that begins to listen asks this node's other windows, by this request. */
-const STANDING = "kukuri/standing-signals";
-const ASK_MS = 2000;
 // The sidecar has the same bounds.
 const MAX_FRAMES = 64;
 const MAX_KEYS = 64;
 const MAX_SENDERS = 256;
 const MAX_WAITING = 1024;
+const SAME_TIME_MS = 1000; // The time on the way differs between a value and its repeat.
 
 export class SignalsIn {
   #node;
@@ -33,7 +31,7 @@ export class SignalsIn {
 
   /**
    * @param {any} node what `Rooms` lends to the room
-   * @param {{ id: string, checks: import("./checks.mjs").Checks, requests: any, maxPayloadBytes: number }} room
+   * @param {{ id: string, checks: import("./checks.mjs").Checks, requests: any }} room
    */
   constructor(node, room) {
     this.#node = node;
@@ -78,13 +76,12 @@ export class SignalsIn {
   async #start() {
     this.#isListening = true;
     await this.#node.signalFeed.add(this.#room.id, this.#hear);
-    await this.#room.requests.listen({ [STANDING]: this.#answer });
-    void this.#ask();
+    await this.#room.requests.listen(true);
   }
 
   async #stop() {
     await this.#forget();
-    await this.#room.requests.listen(null);
+    await this.#room.requests.listen(false);
   }
 
   #forget() {
@@ -93,24 +90,6 @@ export class SignalsIn {
     this.#waiting.clear();
     return this.#node.signalFeed.remove(this.#hear);
   }
-
-  async #ask() {
-    // It fails if no other window listens, and then the members themselves repeat their values.
-    const events = await this.#room.requests.request(this.#node.id(), STANDING, this.#node.name, { timeoutMs: ASK_MS }).catch(() => []);
-    for (const event of this.#isListening ? events : []) {
-      if (!this.#standing.get(event.endpoint_id)?.has(event.key) && !this.#waiting.has(slotOf(event))) this.#hear(event);
-    }
-  }
-
-  /** Returns undefined to decline. @param {unknown} window @param {string} memberId */
-  #answer = (window, memberId) => {
-    if (memberId !== this.#node.id() || window === this.#node.name) return undefined;
-    const known = [...this.#values().map(({ event }) => event), ...this.#waiting.values()].filter(({ key }) => key !== null);
-    if (known.length === 0) return undefined;
-    let left = this.#room.maxPayloadBytes - 1;
-    const newestFirst = known.reverse().sort((one, other) => timeOf(other) - timeOf(one));
-    return newestFirst.filter((event) => (left -= new TextEncoder().encode(JSON.stringify(event)).length + 1) >= 0);
-  };
 
   #values() {
     return [...this.#standing.values()].flatMap((values) => [...values.values()]);
@@ -138,6 +117,7 @@ export class SignalsIn {
   /** @param {Told} event */
   async #pass(event) {
     const { endpoint_id: author, key, number } = event;
+    if (key !== null && isRepeat(event, this.#standing.get(author)?.get(key)?.event)) return;
     const signal = await this.#room.checks.signal({ data: decode(fromBase64(event.payload_b64)), key, author, ...personOf(event), number, time: timeOf(event) });
     if (!signal || !this.#isListening) return;
     if (key !== null) {
@@ -158,6 +138,11 @@ export class SignalsIn {
 const slotOf = ({ endpoint_id, key, number }) => (key === null ? `${endpoint_id}#${number % MAX_FRAMES}` : `${endpoint_id} ${key}`);
 /** @param {Told} event */
 const timeOf = ({ ts_ms, age_ms }) => ts_ms - age_ms;
+/**
+ * The sidecar tells the values again when another window begins to listen. The number alone would not do, as a sender's restart resets it.
+ * @param {Told} event @param {Told} [known]
+ */
+const isRepeat = (event, known) => event.number === known?.number && event.payload_b64 === known.payload_b64 && timeOf(event) - timeOf(known) < SAME_TIME_MS;
 /** @param {Error} error */
 const warnOfDeafness = (error) => warnOnce(`the room gets no signals: ${error.message}`);
 

@@ -96,6 +96,23 @@ def test_a_room_listens_exactly_while_it_has_listeners(nodes, rooms):
         ada.signal(1)
 
 
+def test_a_new_handler_brings_no_value_twice(nodes, rooms):
+    ada, ben = rooms
+    heard, _ = listen(ben)
+    ada.signal("here", key="cursor")
+    until(lambda: heard == ["here"])
+
+    def received():
+        return nodes[1].call("metrics.get")["signals"]["received"]
+
+    before = received()
+    ben.handle("echo", lambda data, _member: data)
+    until(lambda: received() > before)
+    ada.signal("done", key="last")
+    until(lambda: "done" in heard)
+    assert heard == ["here", "done"]
+
+
 def test_mistakes_and_the_schema(nodes, rooms):
     ada, ben = rooms
     invalid = queue.Queue()

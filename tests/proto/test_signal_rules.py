@@ -73,6 +73,22 @@ def test_which_arrival_is_delivered(earlier, arrival, is_new):
 
 
 @table(
+    "arrivals, delivered",
+    {
+        "the newest, once": ([(1, 5), (1, 5)], [True, False]),
+        "never an older one": ([(1, 4), (1, 5)], [False, True]),
+        "a newer one in its place": ([(1, 6), (1, 6), (1, 5)], [True, False, False]),
+        "a new run in its place": ([(2, 5), (2, 5), (1, 5)], [True, False, False]),
+    },
+)
+def test_which_awaited_repeat_is_delivered(arrivals, delivered):
+    inlet = Inlet(MAX_KEYS)
+    inlet.is_new(LiveValue(1, 5, "a", b""))
+    inlet.await_repeats()
+    assert [inlet.is_new(LiveValue(*one, "a", b"")) for one in arrivals] == delivered
+
+
+@table(
     "cap_wait_s, spent_bytes, is_allowed",
     {
         "the cap has room": (0, 10_000, True),

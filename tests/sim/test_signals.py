@@ -95,12 +95,33 @@ async def test_a_signal_goes_to_those_who_listen_and_only_once(town, kind):
 
     await ben.call("topic.handle", signals=True, owner="second window")
     await ben.call("topic.handle")
-    await sleep(1)
+    assert await heard(ben) == [largest]
     assert await signal(ada, b"still") == (1, 1)
     await ben.call("topic.handle", owner="second window")
     await signal(ada, b"too late")
     assert await heard(ben) == []
     assert await signal(ada, b"nobody") == (0, 0)
+
+
+@in_town
+async def test_each_call_for_signals_brings_the_last_values_once_more(town):
+    ada, ben = await room(town)
+    for payload, key in ((b"old", "cursor"), (b"here", "cursor"), (b"frame", None)):
+        await signal(ada, payload, key)
+    assert b"here" in await heard(ben)
+    for _ in ("a second window", "its reload"):
+        await ben.call("topic.handle", signals=True, owner="second")
+        assert await heard(ben) == [b"here"]
+
+    await ben.call("topic.handle", signals=True, owner="third")
+    await sleep(0.2)  # The values have come, and our record may not be renewed yet.
+    await ben.call("topic.handle", signals=True, owner="fourth")
+    assert await heard(ben) == [b"here", b"here"]
+
+    await ben.call("topic.handle", names=["sum"], owner="no listener")
+    await ben.call("topic.handle", owner="second")
+    await ben.call("topic.join", presence={"state": {"status": "away"}})
+    assert await heard(ben) == []
 
 
 @in_town

@@ -23,6 +23,7 @@ MAX_FRAMES = 64
 MAX_KEYS = 64
 MAX_SENDERS = 256
 MAX_WAITING = 4096  # Ours: for all listeners of a node.
+SAME_TIME_MS = 1000  # The time on the way differs between a value and its repeat.
 
 LOG = logging.getLogger("kukuri")
 
@@ -84,7 +85,8 @@ class SignalsIn:
         data, author = decode(b64decode(event["payload_b64"])), event["endpoint_id"]
         time = event["ts_ms"] - event["age_ms"]
         signal = Signal(data, event["key"], author, event.get("person"), event["number"], time)
-        if not self.room.checks.passes_signal(signal):
+        known = self.standing.get(author, {}).get(event["key"])
+        if (known and _is_repeat(signal, known)) or not self.room.checks.passes_signal(signal):
             return
         if signal.key is not None:
             _renew(self.standing, author, self.standing.get(author, {}), MAX_SENDERS)
@@ -174,6 +176,12 @@ class SignalFeed:
                 yield from self._call_listener(Tell(one.listeners[name], signal))
         self._waiting.clear()
         self._is_telling = False
+
+
+def _is_repeat(signal: Signal, known: Signal) -> bool:
+    """Values come again after each `topic.handle`. A sender's restart resets the number, so compare more."""
+    is_same = signal.number == known.number and signal.data == known.data
+    return is_same and signal.time - known.time < SAME_TIME_MS
 
 
 def _renew(table: dict[K, V], key: K, value: V, most: int) -> None:

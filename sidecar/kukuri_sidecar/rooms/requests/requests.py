@@ -69,7 +69,8 @@ class Requests(Carrier):
         """Replace the handlers of an owner. Raises the errors of ``desk``, and of ``Desk.set``."""
         desk = self.desk(topic_id)
         desk.set(owner, handlers)
-        self._signals.listen(desk.topic, desk.wants_signals)
+        if handlers.signals == desk.wants_signals:  # Else only others listen, and they have the last values.
+            self._signals.listen(desk.topic, handlers.signals)
         if self._exchange:
             self._exchange.served.offer_early()
 

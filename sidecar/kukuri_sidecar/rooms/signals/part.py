@@ -53,12 +53,14 @@ class TopicSignals(Part):
         self.sender.review_soon()
 
     def listen(self, listens: bool) -> None:
-        """Say in our presence record whether we want signals."""
+        """Say in our presence record whether we want signals. A further yes gets the last values again."""
         if listens != self.listens:
             self.listens = listens
             self._inlets.clear()
-            self._presence.listen(listens)
             self._changed(self)
+        for inlet in self._inlets.values():
+            inlet.await_repeats()
+        self._presence.listen(listens)
 
     def send(self, key: str, payload: bytes) -> tuple[int, int]:
         """Return what ``Sender.send`` does, if we may send this signal."""
