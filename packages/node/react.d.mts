@@ -43,8 +43,8 @@ export declare function useEntry<Value = any>(room: MaybeRoom<any, Value>, key: 
 export declare function useMembers(room: MaybeRoom): Snapshot<readonly RoomMember[]>;
 /** A group's people, online or not. */
 export declare function usePeople(room: MaybeRoom): Snapshot<readonly RoomPerson[]>;
-/** The latest signal with this key of each other member that is online. The room listens while the component is mounted. */
-export declare function useSignals<Data = any>(room: MaybeRoom, key: string): Snapshot<readonly RoomSignal<Data>[]>;
+/** The latest signal with this key of each other member that is online, until it is `maxAgeMs` old. The room listens while the component is mounted. */
+export declare function useSignals<Data = any>(room: MaybeRoom, key: string, options?: { maxAgeMs?: number }): Snapshot<readonly RoomSignal<Data>[]>;
 /** For an admin: who asks to get in. With `isFull`, further requests are turned away. */
 export declare function useJoinRequests(room: MaybeRoom): Snapshot<readonly RoomJoinRequest[], { isFull: boolean }>;
 /** A group's invitations, also used, expired and withdrawn ones, whoever has made them. */

@@ -39,7 +39,7 @@ export const useMembers = (room) => useStore(stores.membersStore(room));
 /** @type {typeof Api.usePeople} */
 export const usePeople = (room) => useStore(stores.peopleStore(room));
 /** @type {typeof Api.useSignals} */
-export const useSignals = (room, key) => useStore(stores.signalsStore(room, key));
+export const useSignals = (room, key, options) => useStore(stores.signalsStore(room, key, options));
 /** @type {typeof Api.useJoinRequests} */
 export const useJoinRequests = (room) => useStore(stores.joinRequestsStore(room));
 /** @type {typeof Api.useInvitations} */

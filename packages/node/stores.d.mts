@@ -96,8 +96,8 @@ export declare function entryStore<Value = any>(room: MaybeRoom<any, Value>, key
 export declare function membersStore(room: MaybeRoom): Store<Snapshot<readonly RoomMember[]>>;
 /** A group's people, online or not. */
 export declare function peopleStore(room: MaybeRoom): Store<Snapshot<readonly RoomPerson[]>>;
-/** The latest signal with this key of each other member that is online. The room listens while the store has subscribers. */
-export declare function signalsStore<Data = any>(room: MaybeRoom, key: string): Store<Snapshot<readonly RoomSignal<Data>[]>>;
+/** The latest signal with this key of each other member that is online, until it is `maxAgeMs` old. The room listens while the store has subscribers. */
+export declare function signalsStore<Data = any>(room: MaybeRoom, key: string, options?: { maxAgeMs?: number }): Store<Snapshot<readonly RoomSignal<Data>[]>>;
 /** For an admin: who asks to get in. With `isFull`, further requests are turned away. */
 export declare function joinRequestsStore(room: MaybeRoom): Store<Snapshot<readonly RoomJoinRequest[], { isFull: boolean }>>;
 /** A group's invitations, also used, expired and withdrawn ones, whoever has made them. */

@@ -43,8 +43,8 @@ function listen(t, room) {
   return { heard, stop, data: (key = "cursor") => heard.filter((signal) => signal.key === key).map(({ data }) => data) };
 }
 
-function shown(t, room, key = "cursor") {
-  const store = signalsStore(room, key);
+function shown(t, room, key = "cursor", options = {}) {
+  const store = signalsStore(room, key, options);
   t.after(store.subscribe(() => {}));
   return () => store.getSnapshot().data.map(({ data }) => data);
 }
@@ -127,12 +127,38 @@ test("a second page and a reloaded one get the standing values", LIMIT, async (t
   await eventually(ofPage, ["from a page"]);
 });
 
-test("a member cannot ask for the standing values of others", LIMIT, async (t) => {
-  const { ada, ben } = await pair(t);
+test("a window that never said goodbye costs a later one no value, and no listener gets one twice", LIMIT, async (t) => {
+  const { ada, ben, invitation } = await pair(t);
+  await benNode.call("topic.handle", { topic_id: ben.id, owner: "a closed window", signals: true });
   await ada.signal("here", CURSOR);
-  await eventually(listen(t, ben).data, ["here"]);
-  assert.ok((await ben.request(benNode.id, "kukuri/standing-signals", "a window")).length > 0);
-  await assert.rejects(ada.request(benNode.id, "kukuri/standing-signals", "a window"), { kind: "no_handler" });
+  await reaches(ada, 1);
+  await sleep(500); // The value has settled.
+  const host = listen(t, ben);
+  await eventually(host.data, ["here"]);
+  await eventually(shown(t, (await openPage(t, invitation)).room), ["here"]);
+  await ada.signal("here", CURSOR);
+  await ada.signal("there", { key: "last" });
+  await eventually(() => [host.data(), host.data("last")], [["here", "here"], ["there"]]);
+  const numbers = host.heard.filter(({ key }) => key === "cursor").map(({ number }) => number);
+  assert.ok(numbers[0] < numbers[1], `${numbers}`);
+});
+
+test("a store with maxAgeMs forgets each value at that age, also one that it gets late", LIMIT, async (t) => {
+  const { ada, ben } = await pair(t);
+  const [lasting, brief] = [shown(t, ben), shown(t, ben, "cursor", { maxAgeMs: 1500 })];
+  await reaches(ada, 1);
+  await ada.signal("first", CURSOR);
+  await eventually(brief, ["first"]);
+  await sleep(500);
+  const sentAt = Date.now();
+  await ada.signal("second", CURSOR);
+  await eventually(brief, ["second"]);
+  await eventually(brief, []);
+  assert.ok(Date.now() - sentAt >= 1490);
+  const [late, endless] = [shown(t, ben, "cursor", { maxAgeMs: 1000 }), shown(t, ben, "cursor", { maxAgeMs: 2 ** 40 })];
+  await sleep(0);
+  assert.deepEqual([lasting(), late(), endless()], [["second"], [], ["second"]]);
+  for (const options of [{ maxAgeMs: 0 }, { maxAgeMs: "5" }, { maxAgeMs: NaN }, { maxAge: 5 }]) assert.throws(() => signalsStore(ben, "cursor", options), TypeError);
 });
 
 test("a page without the permission cannot signal, and its store says why", LIMIT, async (t) => {

@@ -1,5 +1,4 @@
 import { useSignals } from "kukuri-sidecar/react";
-import { useEffect, useState } from "react";
 
 import type { Group } from "../model";
 
@@ -13,15 +12,6 @@ export function signalTyping(room: Group, isTyping: boolean) {
 
 /** Returns the people who are typing. */
 export function useTyping(room: Group) {
-  const signals = useSignals(room, "typing").data;
-  const [now, setNow] = useState(Date.now);
-  useEffect(() => {
-    const timers = signals.map(({ time }) => {
-      const end = time + PAUSE_MS;
-      return setTimeout(() => setNow((before) => Math.max(before, end)), end - Date.now());
-    });
-    return () => timers.forEach(clearTimeout);
-  }, [signals]);
-  const typing = signals.filter(({ data, time }) => data === true && now < time + PAUSE_MS);
-  return new Set(typing.map(({ person }) => person));
+  const signals = useSignals(room, "typing", { maxAgeMs: PAUSE_MS }).data;
+  return new Set(signals.filter(({ data }) => data === true).map(({ person }) => person));
 }
