@@ -47,7 +47,8 @@ after(async () => {
   await rm(folder, { recursive: true });
 });
 
-test("an offline node works on, stays offline through a restart, and catches up", LIMIT, async () => {
+test("an offline node works on, stays offline through a restart, and catches up", LIMIT, async (t) => {
+  t.after(() => network.online(two)); // Else a failure here makes each later case wait a minute for its group.
   const [ada, ben] = await group();
   const told = [];
   const off = two.on("offline", (offline) => told.push(offline));
