@@ -3024,7 +3024,7 @@ export interface TopicEntryEvent {
   round: number | null;
   /** The person whose device that is; null outside groups. */
   person: string | null;
-  /** false: a signal, which was published with `keep: false`. */
+  /** false: it was published with `keep: false`. */
   keep: boolean;
   /** The `name` of the cursor, if it has one. */
   cursor_name: string | null;
@@ -3115,7 +3115,7 @@ export interface TopicHandleParams {
   names?: Array<string>;
   /** true: messages to this node alone come as `topic.direct` events. Default: false. */
   messages?: boolean;
-  /** true: live data comes as `topic.signal` events. The topic needs `presence`. Default: false. */
+  /** true: live data comes as `topic.signal` events, and after each such call the members' values of the last 60 s come again. The topic needs `presence`. Default: false. */
   signals?: boolean;
   /** Tells apart the parts of an application, such as windows, that have handlers of their own. Default: "". */
   owner?: string;
@@ -4003,7 +4003,7 @@ export interface Methods {
   "ping": { params: NoParams; result: PingResult };
   /** Return the OpenRPC document of this API. */
   "rpc.discover": { params: NoParams; result: Record<string, unknown> };
-  /** Receive events as `event` notifications. At most 8 subscriptions can exist. */
+  /** Receive events as `event` notifications. At most 16 subscriptions can exist. */
   "events.subscribe": { params: EventsSubscribeParams; result: EventsSubscribeResult };
   /** Let a subscription with flow control send more events. You can send this as a notification. */
   "events.grant": { params: EventsGrantParams; result: EventsGrantResult };

@@ -2794,7 +2794,7 @@ class TopicEntryEvent(EventHeader, total=False):
     person: Required[str | None]
     """The person whose device that is; null outside groups."""
     keep: Required[bool]
-    """false: a signal, which was published with `keep: false`."""
+    """false: it was published with `keep: false`."""
     cursor_name: Required[str | None]
     """The `name` of the cursor, if it has one."""
     to_person: Required[str | None]
@@ -2880,7 +2880,7 @@ class TopicHandleParams(TypedDict, total=False):
     messages: bool
     """true: messages to this node alone come as `topic.direct` events."""
     signals: bool
-    """true: live data comes as `topic.signal` events. The topic needs `presence`."""
+    """true: live data comes as `topic.signal` events, and after each such call the members' values of the last 60 s come again. The topic needs `presence`."""
     owner: str
     """Tells apart the parts of an application, such as windows, that have handlers of their own."""
 
@@ -3651,7 +3651,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["events.subscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsSubscribeParams]
     ) -> EventsSubscribeResult:
-        """Receive events as `event` notifications. At most 8 subscriptions can exist."""
+        """Receive events as `event` notifications. At most 16 subscriptions can exist."""
     @overload
     def __call__(
         self, method: Literal["events.grant"], /, *, timeout_s: float = ..., **params: Unpack[EventsGrantParams]
@@ -4158,7 +4158,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["events.subscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsSubscribeParams]
     ) -> EventsSubscribeResult:
-        """Receive events as `event` notifications. At most 8 subscriptions can exist."""
+        """Receive events as `event` notifications. At most 16 subscriptions can exist."""
     @overload
     async def __call__(
         self, method: Literal["events.grant"], /, *, timeout_s: float = ..., **params: Unpack[EventsGrantParams]

@@ -185,7 +185,7 @@ export declare class Sidecar {
     params?: EventFilter<Type>,
     options?: SubscribeOptions,
   ): Promise<Subscription<EventOf<Type>>>;
-  /** Take part in discovery and admission. All providers together take one of the 8 subscriptions. */
+  /** Take part in discovery and admission. All providers together take one of the 16 subscriptions. */
   provide(name: string, handlers: ProviderHandlers, options?: ProvideOptions): Promise<Provider>;
   /** `shutdown`, end of stdin, 2 s, SIGTERM, 35 s, SIGKILL to the process group. Until then Node stays alive. */
   close(): Promise<Exit>;

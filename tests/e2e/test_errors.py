@@ -506,9 +506,9 @@ async def test_as_many_queued_messages_as_allowed(ours: Sidecar, topic: str) -> 
 @pytest.mark.virtual
 async def test_as_many_subscriptions_as_allowed() -> None:
     async with sidecar() as host:
-        numbers = [(await host.call("events.subscribe"))["subscription"] for _ in range(8)]
+        numbers = [(await host.call("events.subscribe"))["subscription"] for _ in range(16)]
         details = await refused(host, "limit_reached", "events.subscribe")
-        assert details == {"limit": "subscriptions", "max": 8, "retry_at_ms": None}
+        assert details == {"limit": "subscriptions", "max": 16, "retry_at_ms": None}
         await host.call("events.unsubscribe", subscription=numbers[3])
         assert (await host.call("events.subscribe"))["subscription"] not in numbers
 

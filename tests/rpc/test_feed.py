@@ -491,7 +491,7 @@ def test_subscriptions_are_bounded_and_numbers_never_return() -> None:
     source = started(*[(None, None)] * MAX_SUBSCRIPTIONS)
     with pytest.raises(LimitReached) as caught:
         source.subscribe(None, None)
-    assert caught.value.details == {"limit": "subscriptions", "max": 8, "retry_at_ms": None}
+    assert caught.value.details == {"limit": "subscriptions", "max": 16, "retry_at_ms": None}
     source.unsubscribe(3)
     assert source.subscribe(None, None) == MAX_SUBSCRIPTIONS + 1
 

@@ -300,11 +300,11 @@ def test_every_kind_reaches_the_host_as_the_table_says(
 
 
 def test_limits_of_subscriptions(running: Host) -> None:
-    numbers = [running.result("events.subscribe", types=[])["subscription"] for _ in range(8)]
+    numbers = [running.result("events.subscribe", types=[])["subscription"] for _ in range(16)]
     assert error(running, "events.subscribe")["data"] == {
         "kind": "limit_reached",
         "retryable": True,
-        "details": {"limit": "subscriptions", "max": 8, "retry_at_ms": None},
+        "details": {"limit": "subscriptions", "max": 16, "retry_at_ms": None},
     }
     for number in numbers:
         assert running.result("events.unsubscribe", subscription=number) == {"last_seq": 0, "missed": 0}

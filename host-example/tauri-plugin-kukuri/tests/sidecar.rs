@@ -280,18 +280,18 @@ fn reloads_use_up_no_subscriptions() {
             let types = if round % 2 == 0 { "topic.state" } else { "peer.state" };
             app.kukuri().subscribe(reader("feed"), json!({ "types": [types] }), None).await;
         }
-        for name in ["2", "3", "4", "5", "6", "7", "8"] {
+        for name in ["2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16"] {
             app.kukuri().subscribe(reader(name), json!({}), None).await;
         }
-        let ninth = app.kukuri().subscribe(reader("9"), json!({}), None).await;
-        assert_eq!(ninth.next().await.unwrap_err().kind, "limit_reached");
+        let last = app.kukuri().subscribe(reader("17"), json!({}), None).await;
+        assert_eq!(last.next().await.unwrap_err().kind, "limit_reached");
         app.kukuri().unsubscribe(|reader, _| reader.name == "8").await;
-        let ninth = app.kukuri().subscribe(reader("9"), json!({ "types": ["topic.state"] }), None).await;
+        let last = app.kukuri().subscribe(reader("17"), json!({ "types": ["topic.state"] }), None).await;
         app.kukuri()
             .call::<Value>("topic.join", json!({ "topic": "x", "rendezvous": { "schemes": [] } }))
             .await
             .unwrap();
-        hear(&ninth, "topic.state").await;
+        hear(&last, "topic.state").await;
         app.kukuri().close().await;
     });
 }

@@ -122,11 +122,11 @@ test("a page cannot end the host's cursors", LIMIT, async () => {
   await room.leave({ discard: true });
 });
 
-test("seven windows fit, and the eighth is told", LIMIT, async () => {
-  const pages = await Promise.all(Array.from({ length: 7 }, () => page()));
+test("fifteen windows fit, and the next is told", LIMIT, async () => {
+  const pages = await Promise.all(Array.from({ length: 15 }, () => page()));
   await assert.rejects(page(), { kind: "limit_reached", message: /close another window/ });
   await pages[0].served.close();
-  await holds(host, 0, 7);
+  await holds(host, 0, 15);
   assert.equal((await page()).node.id, host.id);
 });
 

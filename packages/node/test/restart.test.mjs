@@ -203,17 +203,17 @@ test("feeds that are refused or ended hold no subscription", async (t) => {
   const node = await open(t);
   await assert.rejects(node.subscribe({ colour: "red" }), { kind: "invalid_params" });
   await assert.rejects(node.subscribe("topic.*"), TypeError);
-  const feeds = await Promise.all(range(7).map(() => node.subscribe())); // The rooms have the eighth.
+  const feeds = await Promise.all(range(15).map(() => node.subscribe())); // The rooms have the last.
   await assert.rejects(node.subscribe(), { kind: "limit_reached" });
   await feeds.pop().return();
-  await holds(node, 0, 7);
+  await holds(node, 0, 15);
   await kill(node.sidecar);
   await feeds.pop().return();
   const refused = assert.rejects(node.subscribe({ colour: "red" }), { kind: "invalid_params" });
   for await (const { type } of feeds.pop()) if (type === "restarted") break;
   await refused;
   assert.equal(node.sidecar.run(), 1);
-  await holds(node, 0, 5);
+  await holds(node, 0, 13);
 });
 
 test("providers share one subscription, and answer after a kill until they are stopped or replaced", async (t) => {

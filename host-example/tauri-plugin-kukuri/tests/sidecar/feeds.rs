@@ -29,7 +29,7 @@ fn join(page: &Page, topic: &str) -> Value {
 #[test]
 fn a_refusal_is_the_answer_of_subscribe() {
     let page = open();
-    for (filter, most) in [(json!({}), 8), (json!({ "passive": true }), 4)] {
+    for (filter, most) in [(json!({}), 16), (json!({ "passive": true }), 4)] {
         let feeds: Vec<_> = (0..most).map(|_| subscribe(&page, filter.clone()).unwrap()).collect();
         assert_eq!(subscribe(&page, filter.clone()).unwrap_err(), "limit_reached");
         assert_eq!(page.invoke("unsubscribe", json!({ "feed": feeds[0] })), "ok");

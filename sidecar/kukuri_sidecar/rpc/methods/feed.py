@@ -141,7 +141,7 @@ class EventsUnsubscribeResult(Result):
 
 @rpc("events.subscribe", early=True, errors=(UnknownSubscription,))
 def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscribeResult:
-    """Receive events as `event` notifications. At most 8 subscriptions can exist.
+    """Receive events as `event` notifications. At most 16 subscriptions can exist.
 
     To receive every event, subscribe before you call `initialize`. The events of a new subscription start
     after the response to this call.
