@@ -58,9 +58,12 @@ screenshots: $(CAN_TEST) ## take the pictures of the README anew (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/terminal/screenshots.py
 
 ##@ Simulations
-sim: $(CAN_PLOT) ## [NODES="100 1000"]: gossip simulations of the production core beside the Rust figures
+sim: $(CAN_PLOT) ## [NODES="100 1000"] [ONLY=steady]: gossip simulations of the production core beside the Rust figures, and steady messages beside their goals
+ifneq ($(ONLY),steady)
 	PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_report --nodes $(or $(NODES),100 1000)
 	@PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_plots .cache/gossip.png
+endif
+	PYTHONPATH=sidecar:tests $(PY) -m sim.steady_report
 
 sim-state: $(CAN_TEST) ## [SEEDS=1000] [ARGS="--first 7"]: is the shared state the same everywhere after partitions, kills, restored backups and wrong clocks?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.shared_state --seeds $(or $(SEEDS),1000) $(ARGS)

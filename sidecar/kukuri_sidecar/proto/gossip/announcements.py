@@ -13,12 +13,16 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 class Announcements:
     """Queue of one topic's outgoing IHave announcements.
 
-    Call ``send`` at the time ``due``, which is ``wait_s`` after the first id was queued.
+    Call ``send`` at the time ``due``, which is ``wait_s`` after the first id was queued, or
+    as soon as ``most_ids`` are waiting.
     """
 
-    __slots__ = ("_ids_per_frame", "_queue", "_topic_id", "_wait_s", "due")
+    __slots__ = ("_ids_per_frame", "_most_ids", "_queue", "_topic_id", "_wait_s", "due")
 
-    def __init__(self, topic_id: TopicId, *, wait_s: float, ids_per_frame: int) -> None:
+    def __init__(
+        self, topic_id: TopicId, *, wait_s: float, ids_per_frame: int, most_ids: float = inf
+    ) -> None:
+        self._most_ids = most_ids
         self._topic_id = topic_id
         self._wait_s = wait_s
         self._ids_per_frame = ids_per_frame
@@ -28,7 +32,9 @@ class Announcements:
     def add(self, to: tuple[EndpointId, ...], message_id: MessageId, hops: int, now: float) -> None:
         """Queue an IHave for ``message_id``, addressed to every peer in ``to``."""
         self._queue.append((to, message_id, hops))
-        if self.due == inf:
+        if len(self._queue) >= self._most_ids:
+            self.due = min(self.due, now)
+        elif self.due == inf:
             self.due = now + self._wait_s
 
     def send(self, neighbors: Container[EndpointId], out: list[GossipEffect]) -> None:

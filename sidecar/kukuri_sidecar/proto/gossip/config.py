@@ -110,6 +110,8 @@ class BroadcastConfig(Struct, frozen=True):
     # Batching delay for non-urgent IHaves. An IHave is not urgent if we expect its recipient to get the
     # payload from another peer.
     late_dispatch_s: float = 1.0
+    # They leave sooner once so many wait, so that a broken tree delays few messages of a busy topic.
+    late_dispatch_ids: int = 8
     # We pick one message per interval of this length, and only its duplicates trigger Prunes. Without this
     # limit, as in iroh-gossip, concurrent messages can prune different links and disconnect the tree.
     steer_s: float = 0.5
@@ -125,8 +127,11 @@ class BroadcastConfig(Struct, frozen=True):
     # iroh-gossip switches at once, so with many publishers its tree keeps changing and payloads get lost.
     optimize_after: int = 3
     # Unlike standard PlumTree, we push small payloads to lazy neighbors too. These extra pushes are limited
-    # to this many bytes per second. That is enough for up to about 250 messages a second.
+    # to this many bytes per second. That is enough for up to 32 floods a second.
     copies_bytes_s: float = 32_768.0
+    # A payload that follows its publisher's tree is free of that limit. This one is for its copies on lazy
+    # links that the tree may not need (see ``source_trees.py``).
+    spare_copies_bytes_s: float = 32_768.0
     # Payloads up to this size fit into one packet, so we send them in place of IHaves (see ``copies.py``).
     max_copied_bytes: int = 1_024
     # We announce up to this many recent message ids to a new neighbor, so that it can catch up.
