@@ -58,7 +58,7 @@ screenshots: $(CAN_TEST) ## take the pictures of the README anew (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/terminal/screenshots.py
 
 ##@ Simulations
-sim: $(CAN_PLOT) ## [NODES="100 1000"] [ONLY=steady]: gossip simulations of the production core beside the Rust figures, and steady messages beside their goals
+sim: $(if $(filter steady,$(ONLY)),$(CAN_TEST),$(CAN_PLOT)) ## [NODES="100 1000"] [ONLY=steady]: gossip simulations of the production core beside the Rust figures, and steady messages beside their goals
 ifneq ($(ONLY),steady)
 	PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_report --nodes $(or $(NODES),100 1000)
 	@PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_plots .cache/gossip.png

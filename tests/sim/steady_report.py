@@ -8,8 +8,8 @@ from statistics import mean
 
 from sim.steady import MOST_COPIES, MOST_DELAY, MOST_FLOODED, TRICKS, Load, flood, measure
 
-# The rules were tuned on seeds below 100.
-FIRST_SEED = 1_000
+# No rule was tuned to the seeds from these on.
+FIRST_SEED, FIRST_TROUBLED_SEED = 1_000, 2_000
 CALM_SEEDS = 3
 CALM = (
     Load(6, 1, 50),
@@ -40,17 +40,17 @@ ROOMS = {
 }
 # The mean and the p99 of the delay in ms, with the sidecar of 0.11.0 on the same seeds.
 BEFORE = {
-    ("2 drop messages", "slow"): (60, 770),
-    ("2 drop messages", "signed"): (56, 351),
-    ("2 drop messages", "busy"): (53, 402),
-    ("2 crash, noticed", "slow"): (35, 57),
-    ("2 crash, noticed", "signed"): (36, 61),
-    ("2 crash, noticed", "busy"): (47, 162),
-    ("2 crash, unnoticed", "slow"): (47, 381),
-    ("2 crash, unnoticed", "signed"): (40, 146),
-    ("2 crash, unnoticed", "busy"): (54, 248),
-    ("3 plain peers", "slow"): (42, 118),
-    ("3 plain peers", "busy"): (57, 243),
+    ("2 drop messages", "slow"): (70, 906),
+    ("2 drop messages", "signed"): (61, 364),
+    ("2 drop messages", "busy"): (62, 719),
+    ("2 crash, noticed", "slow"): (36, 62),
+    ("2 crash, noticed", "signed"): (36, 59),
+    ("2 crash, noticed", "busy"): (51, 205),
+    ("2 crash, unnoticed", "slow"): (51, 512),
+    ("2 crash, unnoticed", "signed"): (41, 148),
+    ("2 crash, unnoticed", "busy"): (54, 214),
+    ("3 plain peers", "slow"): (43, 89),
+    ("3 plain peers", "busy"): (55, 213),
 }
 NOISE = 1.1  # Other moments of renewal move these means by so much.
 
@@ -80,7 +80,7 @@ def troubled() -> int:
         for room, (load, seeds) in ROOMS.items():
             if load.is_signed and "plain" in changes:
                 continue
-            runs = [measure(replace(load, **changes), FIRST_SEED + n) for n in range(seeds)]
+            runs = [measure(replace(load, **changes), FIRST_TROUBLED_SEED + n) for n in range(seeds)]
             mean_ms, p99_ms = mean(run.mean_ms for run in runs), mean(run.p99_ms for run in runs)
             mean_before, p99_before = BEFORE[trouble, room]
             misses += _row(
