@@ -30,7 +30,7 @@ export class SignalsOut {
     try {
       checkOptions("signal", options, ["key"]);
       const key = options?.key ?? null;
-      if (key !== null && (typeof key !== "string" || !key)) throw new TypeError('the key of a signal is text, such as "cursor"');
+      if (key !== null && (typeof key !== "string" || !key)) throw new TypeError('the key of a signal is text that is not empty, such as "cursor"');
       sent = this.#line(key, encode(data, "a signal"));
     } catch (error) {
       sent = Promise.reject(error);

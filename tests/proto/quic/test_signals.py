@@ -19,7 +19,7 @@ from kukuri_sidecar.proto.quic.full_packets import SMALL_BYTES
 from kukuri_sidecar.proto.quic.headroom import ADDED_BYTES, LIVE_S, MOST_GAIN, live_window
 from kukuri_sidecar.proto.quic.signal_queue import MAX_WAITING, OVERHEAD_BYTES, PROBE_S, SignalQueue
 from kukuri_sidecar.wire.addr import SocketAddr
-from kukuri_sidecar.wire.signals import MAX_BYTES
+from kukuri_sidecar.wire.signals import MAX_REPEAT_BYTES
 
 STALE_S = 0.2
 both_paths = pytest.mark.parametrize("has_fast_paths", [True, False])
@@ -98,7 +98,7 @@ def test_a_burst_of_all_sizes_arrives_in_order(has_fast_paths):
     pair.dialled.send(pair.dialled.open_uni(), b"awaits an ACK", is_end=False)
     pair.listener.pump()
     pair.net.run(0.021)
-    sizes = [4, MAX_BYTES, 63, 64, MAX_NOTE_BYTES, 600, 600]
+    sizes = [4, MAX_REPEAT_BYTES, 63, 64, MAX_NOTE_BYTES, 600, 600]
     for number, size in enumerate(sizes):
         assert pair.connection.send_signal(number, bytes(size), inf)
     pair.sender.pump()

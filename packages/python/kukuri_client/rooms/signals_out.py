@@ -43,7 +43,7 @@ class SignalsOut:
     def send(self, data: object, key: str | None) -> Steps[Signalled]:
         """Send a signal, or a newer one with its key."""
         if key is not None and not (isinstance(key, str) and key):
-            raise TypeError('the key of a signal is text, such as "cursor"')
+            raise TypeError('the key of a signal is text that is not empty, such as "cursor"')
         payload = self._room.checks.require_signal(encode(data, "a signal"), key)
         if key is None:
             work = self._send_frame(payload, time.monotonic())

@@ -68,7 +68,7 @@ class TopicSignals(Part):
         if self.topic.settings.mode is not Mode.SIGNED:
             raise ModeMismatch("signals need a topic of mode signed")
         if len(payload) > MAX_PAYLOAD_BYTES:
-            text = f"a signal holds {MAX_PAYLOAD_BYTES} bytes: publish what is larger"
+            text = f"a signal holds {MAX_PAYLOAD_BYTES} bytes, and this takes {len(payload)}: send a message"
             raise MessageTooLarge(text, limit=MAX_PAYLOAD_BYTES, size=len(payload))
         if not access.is_admitted:
             access.require_writer()
