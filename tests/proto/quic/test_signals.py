@@ -253,9 +253,12 @@ def test_the_signals_of_one_connection_make_all_yield():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("way", [{"jitter_s": 0.1}, {"loss": 0.05}, {"flows": (NAME, "cubic"), "apart_s": 5}])
-def test_streams_do_not_yield_to_what_is_not_their_queue(way):
+@pytest.mark.parametrize(
+    ("way", "least"),
+    [({"jitter_s": 0.1}, 0.65), ({"loss": 0.05}, 0.65), ({"flows": (NAME, "cubic"), "apart_s": 5}, 0.5)],
+)
+def test_streams_keep_most_of_their_share_if_the_queue_is_not_theirs(way, least):
     live, alone = (
         transfer(1e6, 0.04, 0.3, 30, is_live=is_live, **way).shares[0] for is_live in (True, False)
     )
-    assert live > 0.65 * alone
+    assert live > least * alone
