@@ -8,16 +8,16 @@ import pytest
 from kukuri_client import Kukuri, TestNetwork, aio
 
 from kits.listeners import heard, when
-from peers.sidecar import DEADLINE_S, ROOT, command
+from kits.python_nodes import ENV
+from peers.sidecar import DEADLINE_S, command
 
 OWN, DIRECT, NONE = (False, None), (True, "direct"), (False, None)
 
 
 @pytest.fixture(scope="module")
 def options():
-    env = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
-    with TestNetwork(command(), env=env) as network:
-        yield {"network": network, "command": command(), "env": env}
+    with TestNetwork(command(), env=ENV) as network:
+        yield {"network": network, "command": command(), "env": ENV}
 
 
 def paths(members):

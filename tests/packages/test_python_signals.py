@@ -1,7 +1,9 @@
 """Signals in both Python clients, and between Python and Node."""
 
 import json
+import os
 import queue
+import signal
 import subprocess
 import threading
 import time
@@ -11,10 +13,10 @@ import anyio.lowlevel
 import pytest
 from kukuri_client import Kukuri, RpcError, Signalled, TestNetwork, aio
 
-from packages.test_python_lasting_rooms import KEY, kill
-from packages.test_python_rooms import ENV
+from kits.python_nodes import ENV
 from peers.sidecar import DEADLINE_S, ROOT, command
 
+KEY = os.urandom(32).hex()
 NODE_ECHO = """
 const { client, invitation, ...options } = JSON.parse(process.argv[1]);
 const node = await (await import(client)).Kukuri.open({ app: "signals-test", ...options });
@@ -158,7 +160,7 @@ def test_listening_resumes_after_a_pause_and_a_crash_and_nothing_stale_is_sent(n
     until(lambda: (adas, bens) == (["back"], ["after the pause"]))
     rejoined = threading.Event()
     ben.on("rejoin", lambda _: rejoined.set())
-    kill(nodes[1])
+    os.kill(nodes[1].sidecar.pid, getattr(signal, "SIGKILL", signal.SIGTERM))
     assert [ben.signal("stale", key=key) for key in ("cursor", None, "cursor")] == [Signalled(0, 0)] * 3
     assert rejoined.wait(3 * DEADLINE_S)
     ben.signal("fresh", key="cursor")

@@ -5,8 +5,9 @@ from sim.town.town import run
 
 
 def test_signals_cost_little_more_than_bare_datagrams(seed):
-    ours = run(steady, seed, Case(members=3, seconds=2))
-    bare = run(steady, seed, Case(way=DATAGRAMS, members=3, seconds=2))
+    """In a shorter time, one look-up in the DHT would decide the ratio."""
+    ours = run(steady, seed, Case(members=3, seconds=15))
+    bare = run(steady, seed, Case(way=DATAGRAMS, members=3, seconds=15))
     assert is_like_bare(ours, bare), (ours, bare)
     assert (ours.everybody.lost, ours.are_last_right) == (0, True)
 

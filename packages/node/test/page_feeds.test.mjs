@@ -148,7 +148,7 @@ test("a reload on the same port leaves no feed, and gets no replay", LIMIT, asyn
   while (event.topic_id !== since);
 });
 
-for (const [filter, most, message] of [[{}, 6, /end a feed or close another window/], [{ passive: true }, 4, /4 passive subscriptions at most$/]]) {
+for (const [filter, most, message] of [[{}, 14, /end a feed or close another window/], [{ passive: true }, 4, /4 passive subscriptions at most$/]]) {
   test(`a page gets ${most} feeds of ${JSON.stringify(filter)}`, LIMIT, async () => {
     const node = await connect(served());
     const feeds = await Promise.all(Array.from({ length: most }, () => node.subscribe(filter)));
