@@ -107,10 +107,10 @@ test("a second start opens another window of the same person, and --person is so
       assert.deepEqual([value.data, value.own], ["from Ben", false]);
       await same.send("welcome");
 
-      for (let open = 1; open <= 7; open++) {
+      for (let open = 1; open <= 15; open++) {
         app.emit("second-instance");
         const page = windows.at(-1).page();
-        await (open < 7 ? page : assert.rejects(page, { kind: "limit_reached" }));
+        await (open < 15 ? page : assert.rejects(page, { kind: "limit_reached" }));
       }
       await process.stdin.toArray();`),
     "ben.mjs": withPages(`const club = await first.join(process.argv[3]);

@@ -177,7 +177,10 @@ test("a list reaches back to its first unread message, up to a bound", async (t)
   t.after(() => ben.leave({ discard: true }));
   await ben.admitted();
   async function opened(room, numbers) {
+    const live = ada.messages();
     await Promise.all(numbers.map((n) => room.send(n)));
+    // A message whose event comes after the store has opened would lengthen its list.
+    for await (const { data } of live) if (data === numbers.at(-1)) break;
     await eventually(() => ada.count(), numbers.at(-1) + 1);
     const store = messagesStore(ada, { fromUnread: true, pageSize: 3 });
     const stop = store.subscribe(() => {});
