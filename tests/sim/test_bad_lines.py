@@ -42,7 +42,7 @@ async def path_of(laptop):
 
 
 @pytest.mark.repeated
-@pytest.mark.parametrize("number", [93, 2, 94, 116, 138, 164, *slow(3, 4, 5, 7, 82, 142)])
+@pytest.mark.parametrize("number", [93, 2, 94, 116, 138, 164, *slow(3, 5, 6, 7, 82, 142)])
 def test_a_story_keeps_its_promises(number):
     story = bad_lines.tell(number)
     assert not story.broken, str(story)
