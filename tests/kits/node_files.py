@@ -15,6 +15,7 @@ from peers.launcher import ROOT
 # These take longer, as do the tests of the examples.
 LONG = {
     *("bridge", "groups", "hooks", "lasting_rooms", "loops", "pace", "page_files", "pages", "pasted"),
+    "signals",
     *("private_files", "queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
     *("enrolment", "feed_page", "inspector_page", "notifications", "tables_life", "tables_page", "timeline"),
     *("electron_guide", "hidden_keys", "muted", "page_types", "react_actions", "vscode_jsonrpc"),
