@@ -6,8 +6,8 @@ import pytest
 
 from kits.account_kit import DIRECT, start_with_own_key
 from kukuri_sidecar.assembly.identity_rotation import rotate_identity
-from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.replication.handover import UNCONFIRMED
 from kukuri_sidecar.rooms.shared_state import replica
 from kukuri_sidecar.wire.keys import SecretKey
 from sim.family import count, guest, send

@@ -7,9 +7,9 @@ import pytest
 
 from kukuri_sidecar.assembly.diagnostics.topic_data import NOT_SAVED_S
 from kukuri_sidecar.errors import UnknownTopic
-from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 from kukuri_sidecar.proto.history import state_exchange
 from kukuri_sidecar.rooms.replication import unsent as unsent_module
+from kukuri_sidecar.rooms.replication.handover import UNCONFIRMED
 from sim.family import count, founder, guest, send, start
 from sim.timeline import Device
 from sim.town.system import full_disk

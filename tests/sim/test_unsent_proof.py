@@ -7,10 +7,10 @@ import pytest
 
 from kukuri_sidecar.assembly.diagnostics.topic_data import NOT_SAVED_S
 from kukuri_sidecar.node.storage import identity
-from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 from kukuri_sidecar.rooms.history import vouched
 from kukuri_sidecar.rooms.history.files import SENT
 from kukuri_sidecar.rooms.replication import unsent as unsent_module
+from kukuri_sidecar.rooms.replication.handover import UNCONFIRMED
 from kukuri_sidecar.rooms.replication.service import LAST_SEND_S
 from sim.family import count, founder, guest, send
 from sim.timeline import Device

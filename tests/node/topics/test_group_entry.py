@@ -33,7 +33,7 @@ async def entering(rng, tmp_path, monkeypatch):
         await tasks.start(one.timer_queue.run)
         await tasks.start(one.peers.run)
         await tasks.start(one.run, tmp_path / name)
-        one.groups = Groups(one.context, one.peers, one.topics, one.history, one.states)
+        one.groups = Groups(one.context, one.peers, one.topics, one.history)
         await tasks.start(one.topics.run)
         return one
 

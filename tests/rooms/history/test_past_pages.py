@@ -42,7 +42,7 @@ async def test_only_pages_without_events_wait_for_a_larger_commit(
             await anyio.sleep(FETCHED_SAVE_S - SAVE_S)
             assert 0 < history.store.totals.count < len(said)
         await history.catch_up.changed()
-    assert history.store.totals.count == history.topic.messages_in == len(said)
+    assert history.store.totals.count == history.topic.traffic.messages_in == len(said)
     assert new.received == (said[::-1] if is_subscribed else [])
     assert all(one.late for one in new.messages)
 

@@ -2,6 +2,7 @@
 
 from asyncio import ensure_future, sleep
 from base64 import b64encode
+from contextlib import ExitStack
 
 import pytest
 
@@ -119,21 +120,21 @@ async def test_no_receipt_is_given_once_a_leave_has_begun(town, monkeypatch):
         real = getattr(owner, step)
 
         async def begin_leave(*arguments, **options):
-            topic.is_leaving = True
+            if not topic.is_leaving:
+                leave.enter_context(topic.departure())
             return await real(*arguments, **options)
 
-        with monkeypatch.context() as patch:
+        with monkeypatch.context() as patch, ExitStack() as leave:
             patch.setattr(owner, step, begin_leave)
             status = await hold(ben, ada, file, fetch=fetch)
-        topic.is_leaving, held = False, store.record(bytes.fromhex(file["hash"]))
+        held = store.record(bytes.fromhex(file["hash"]))
         return status, bool(held and held.spare_in)
 
     assert await answer(files[0], spares.Spares, "_reserve", fetch=True) == ("dropped", False)
     assert await answer(files[1], spares.Spares, "_keep") == ("dropped", False)
     assert await answer(files[2], RoomHandover, "relied_on") == ("dropped", True)
-    topic.is_leaving = True
-    assert await hold(ben, ada, await add(ada)) == "dropped"
-    topic.is_leaving = False
+    with topic.departure():
+        assert await hold(ben, ada, await add(ada)) == "dropped"
     monkeypatch.setattr(RoomHandover, "relied_on", lambda *_, **__: ben.call("topic.leave", forget=False))
     assert await hold(ben, ada, files[2]) == "dropped"
 

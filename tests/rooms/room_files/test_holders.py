@@ -2,7 +2,7 @@
 
 from kits.named_rows import table
 from kits.stakes_kit import LAPTOP
-from kukuri_sidecar.node.topics.leaving import CONNECT_S
+from kukuri_sidecar.rooms.replication.handover import CONNECT_S
 from kukuri_sidecar.rooms.room_files.handover import expects_neighbor
 from kukuri_sidecar.rooms.room_files.holders import Peer, holders_among
 

@@ -15,7 +15,9 @@ from kukuri_sidecar.errors import NoAddresses
 from kukuri_sidecar.node.topics.comparison import VERSION, Comparison
 from kukuri_sidecar.node.topics.mismatches import OLDEST_VERSION, dotted
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.rooms.groups.service import group_of
 from kukuri_sidecar.rooms.replication.local_copy import LocalCopy
+from kukuri_sidecar.rooms.replication.part import copies_of
 from kukuri_sidecar.rooms.signals.limits import MAX_LISTENERS
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -48,15 +50,9 @@ _STUCK = {  # state: (cause, remedy)
 }
 
 
-def copies_of(node: NodeView, topic: Topic) -> list[LocalCopy]:
-    """Return the topic's state and history, as far as it has them."""
-    copies = node.shared_states.open.get(topic.topic_id), node.history.open.get(topic.topic_id)
-    return [one for one in copies if one]
-
-
 def data_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
     """Yield what stays wrong by itself, and then what only takes time."""
-    copies, neighbors = copies_of(node, topic), list(topic.join.neighbors)
+    copies, neighbors = copies_of(topic), list(topic.join.neighbors)
     for copy in copies:
         if trouble := copy.store.database.trouble:
             remedy = trouble.value[0].upper() + trouble.value[1:]
@@ -67,9 +63,9 @@ def data_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
     for copy in copies:
         if copy.SETTING == "state" and (synced := copy.catch_up.synced) and synced.older:
             yield finding("state_full")
-    if topic.rejected and anyio.current_time() < topic.rejected[2] + REJECTED_S:
-        yield finding("messages_rejected", [topic.rejected[0]], reason=topic.rejected[1])
-    membership = node.groups.open.get(topic.topic_id)
+    if topic.traffic.rejected and anyio.current_time() < topic.traffic.rejected[2] + REJECTED_S:
+        yield finding("messages_rejected", [topic.traffic.rejected[0]], reason=topic.traffic.rejected[1])
+    membership = group_of(topic)
     if membership and membership.group.needs_update:
         yield finding("update_needed")
     if (

@@ -22,7 +22,6 @@ from kukuri_sidecar.assembly.diagnostics.probes import (
 )
 from kukuri_sidecar.assembly.diagnostics.topic_advice import Finding, finding
 from kukuri_sidecar.assembly.diagnostics.topic_data import (
-    copies_of,
     data_findings,
     is_overdue,
     signal_findings,
@@ -38,6 +37,7 @@ from kukuri_sidecar.net.offline import GATE
 from kukuri_sidecar.node.topics.comparison import Comparison
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.patience import Fixed, patience_s
+from kukuri_sidecar.rooms.replication.part import copies_of
 from kukuri_sidecar.wire.ids import EndpointId
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ class TopicDiagnosis:
         """The comparison rests after a while, so its last answers may be outdated."""
 
         def has_answers() -> bool:
-            overdue = [one for one in copies_of(self._node, self._topic) if is_overdue(one, self._began_at)]
+            overdue = [one for one in copies_of(self._topic) if is_overdue(one, self._began_at)]
             for copy in overdue:
                 copy.unsent.hurry()
             return not overdue
@@ -231,7 +231,7 @@ class TopicDiagnosis:
             return not topic.join.neighbors or (
                 self._is_heard()
                 and all(topic.part(Comparison).version_of(peer) for peer in sidecars)
-                and all(copy.catch_up.synced for copy in copies_of(node, topic))
+                and all(copy.catch_up.synced for copy in copies_of(topic))
             )
 
         node.endpoint.ping_all()

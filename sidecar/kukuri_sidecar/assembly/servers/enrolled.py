@@ -35,7 +35,11 @@ from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.inviting import group_request
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.rooms.groups.service import group_of
+from kukuri_sidecar.rooms.history.history import history_of
+from kukuri_sidecar.rooms.replication.part import copies_of
 from kukuri_sidecar.rooms.room_files.space import space_at
+from kukuri_sidecar.rooms.shared_state.service import state_of
 from kukuri_sidecar.wire.direct import DirectStatus
 from kukuri_sidecar.wire.enrolment import Request, Step, decode_request, hash_key, key_proof, open_claim
 from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
@@ -221,7 +225,7 @@ class Enrolled:
             current.connection.close(0, "too many peers")
 
     def _check(self, peer: EndpointId, check: Request) -> DirectStatus:
-        row, membership = self.rows.get(group_id := check.group_id), self._node.groups.open.get(group_id)
+        row, membership = self.rows.get(group_id := check.group_id), group_of(self._node.topics.get(group_id))
         if check.proof and membership and not (row and row.state != "kept"):
             proof = key_proof(membership.group.keys.secret[ID_BYTES:], peer)
             if not compare_digest(check.proof, proof):
@@ -232,7 +236,7 @@ class Enrolled:
         return DirectStatus.BUSY if row and self._is_full(row) else DirectStatus.DELIVERED
 
     def _serves(self, peer: EndpointId, group_id: TopicId) -> bool:
-        membership = self._node.groups.open.get(group_id)
+        membership = group_of(self._node.topics.get(group_id))
         return membership is not None and membership.group.is_in and peer in membership.group.roster.active
 
     async def _consider(self, peer: EndpointId, request: Request) -> bool:
@@ -309,7 +313,7 @@ class Enrolled:
 
     async def _renew(self, row: Row, offer: Request) -> bool:
         """Try a further invitation while we are not in the group. Nothing that is saved changes."""
-        membership = self._node.groups.open.get(row.group_id)
+        membership = group_of(self._node.topics.get(row.group_id))
         if not (membership and compare_digest(offer.access_key, row.access_key)):
             return False
         if not membership.group.is_in and membership.group.keys.ticket != offer.seed:
@@ -334,7 +338,7 @@ class Enrolled:
 
     def _bound_log(self, row: Row, topic: Topic) -> None:
         """A keeper that takes no more records would miss removals, so it stops serving the group."""
-        log = self._node.groups.open[row.group_id].group.log
+        log = group_of.require(topic).group.log
 
         async def pause() -> None:
             with _logged():
@@ -351,36 +355,36 @@ class Enrolled:
         may_grow()
 
     def _is_full(self, row: Row) -> bool:
-        node, group_id = self._node, row.group_id
-        history, state = node.history.open.get(group_id), node.shared_states.open.get(group_id)
+        topic = self._node.topics.get(row.group_id)
+        membership, history, state = group_of(topic), history_of(topic), state_of(topic)
         return (
-            not (history and state and node.groups.open[group_id].topic.is_open)
-            or self._has_used_quota(group_id)
+            not (history and state and membership and membership.topic.is_open)
+            or self._has_used_quota(row.group_id)
             or any(
                 not one.is_writable or one.database.has_commit_failed for one in (history.store, state.store)
             )
-            or node.groups.open[group_id].saver.trouble is not None
+            or membership.saver.trouble is not None
         )
 
     def _has_used_quota(self, group_id: TopicId) -> bool:
-        history, state = self._node.history.open.get(group_id), self._node.shared_states.open.get(group_id)
+        topic = self._node.topics.get(group_id)
+        history, state = history_of(topic), state_of(topic)
         if not (history and state):
             return False
         return history.store.size_bytes >= history.store.limits.permanent_bytes or state.is_full
 
     def _is_foreign(self, group_id: TopicId) -> bool:
-        membership = self._node.groups.open.get(group_id)
+        membership = group_of(self._node.topics.get(group_id))
         if membership is None or membership.group.is_in:
             return False
         keepers = {one.key for one in membership.group.log.devices if one.kind == "keeper"}
         return bool(keepers) and membership.group.device.endpoint_id not in keepers
 
     async def _await_admission(self, row: Row) -> None:
-        groups = self._node.groups.open
-        membership = groups.get(row.group_id)
+        membership = group_of(self._node.topics.get(row.group_id))
         with anyio.move_on_after(WAIT_S):
             while membership and not membership.group.is_in and self.rows.get(row.group_id) is row:
-                if groups.get(row.group_id) is membership:
+                if group_of(membership.topic):
                     await membership.changed.next()
                 await anyio.sleep(0.01)  # A released group rings no more, and its row goes a moment later.
         while self.rows.get(row.group_id) is row:
@@ -480,9 +484,8 @@ class Enrolled:
         size, used = sum(one.size_bytes for one in self.unclaimed.values()), []
         now_ms = node.context.wall_ms()
         for group_id, row in self.rows.items():
-            if membership := node.groups.open.get(group_id):
-                copies = node.history.open.get(group_id), node.shared_states.open.get(group_id)
-                size += sum(one.store.size_bytes for one in copies if one)
+            if membership := group_of(node.topics.get(group_id)):
+                size += sum(one.exchange.store.size_bytes for one in copies_of(membership.topic))
                 size += membership.group.log.spent.total() + self._files_bytes.get(group_id, 0)
                 used_ms = now_ms if membership.topic.join.neighbors else membership.topic.expected_ms
                 if used_ms >= row.used_ms + USED_STEP_MS:

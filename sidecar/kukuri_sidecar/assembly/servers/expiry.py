@@ -7,6 +7,7 @@ from typing import Any
 
 from kukuri_sidecar.assembly.node import Node
 from kukuri_sidecar.assembly.servers.enrolled_table import USED_STEP_MS, EnrolledTable, Idle, Row
+from kukuri_sidecar.rooms.groups.service import group_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 DAY_S = 86_400
@@ -39,7 +40,7 @@ class Expiry:
         self._clock_s, self._saved = await self._call(self._table.read_idle)
         self._saved_s, self._is_resumed = self._clock_s, True
         for group_id, idle in self._saved.items():
-            row, membership = self._rows.get(group_id), self._node.groups.open.get(group_id)
+            row, membership = self._rows.get(group_id), group_of(self._node.topics.get(group_id))
             # A run of 0.7.0 shows a visit only in ``used_ms``, and only for a group that it serves.
             if row and row.used_ms == idle.used_ms and membership and membership.topic.is_open:
                 self._visited_s[group_id] = idle.visited_s
@@ -89,7 +90,7 @@ class Expiry:
         return row.state == "kept" and idle_s >= self._days * DAY_S and not self._is_visited(row.group_id)
 
     def _is_visited(self, group_id: TopicId) -> bool:
-        membership = self._node.groups.open.get(group_id)
+        membership = group_of(self._node.topics.get(group_id))
         if membership is None or group_id in self._named:  # Without the log, any caller may be a member.
             return True
         active = membership.group.roster.active

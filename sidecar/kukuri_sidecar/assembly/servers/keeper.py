@@ -384,7 +384,7 @@ class Keeper:
 
 def _set_visitor(topic: Topic, *, is_visitor: bool) -> None:
     """A name does not tell the members' settings. Those who ask for less than we keep must not be warned."""
-    topic.is_visitor = is_visitor
+    topic.note_visitor(is_visitor)
 
 
 def _has_chosen_history(trace: Trace | None) -> bool:

@@ -1,7 +1,7 @@
 """Gossip topics: joining, publishing, and delivery.
 
 - ``settings.py`` holds a topic's settings, and the rules by which a join changes them.
-- ``topic.py`` owns everything about one topic, most of it in a list of parts. ``topics.py`` is the registry.
+- ``topic.py`` has the states of one topic, and its list of parts. ``topics.py`` is the registry.
 - The parts here: ``joining.py`` finds neighbours, ``delivery.py`` passes received messages to the
   application, ``presence.py`` lists the members, and ``outbox.py`` holds what waits to be sent.
 - ``publisher.py`` sends the application's messages, ``dates.py`` dates them, and ``receipts.py`` reports

@@ -73,6 +73,7 @@ class JoinSupervisor:
         self.neighbors: OrderedSet[EndpointId] = OrderedSet()
         # The number of join attempts so far, including those that had no candidate to contact.
         self.attempts = 0
+        self.last_error: str | None = None  # The kind of error that ended the latest dial.
         self.state = TopicState.JOINING
 
     @property

@@ -26,7 +26,7 @@ class Outbox(Part):
         """Hold our own messages to ``author_per_s``."""
         per_s = self.topic.settings.author_per_s
         if before is None or per_s != before.author_per_s:
-            self.topic.own_rate = TokenBucket(per_s, 2.0 * per_s) if per_s else None
+            self.topic.queue.own_rate = TokenBucket(per_s, 2.0 * per_s) if per_s else None
 
     def neighbor_up(self, peer: EndpointId) -> None:
         """Send the queue in the next iteration of the event loop, as gossip may add more neighbours first."""
@@ -49,7 +49,7 @@ class Outbox(Part):
         self._turns.close(topic.topic_id)
         topic.context.timer_queue.cancel(("send queue", topic.topic_id))
         topic.queue.fail_all(keeps_history=not topic.is_left)
-        topic.queued_until.clear()
+        topic.queue.known_until.clear()
 
     def fill(self) -> Fill:
         """Return how many messages wait in memory only."""

@@ -14,6 +14,7 @@ from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.events import Emit, TopicPublishedEvent
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.envelopes import Series
+from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.ids import MessageId, TopicId
 
@@ -49,6 +50,9 @@ class Queue:
         self.saving = 0  # The messages that will be added if their commit succeeds.
         self._saving_bytes = 0
         self._expires_at = inf  # No message expires before this time.
+        # Key: the id of a queued broadcast. Value: its expiry time. Used to detect duplicates in the queue.
+        self.known_until: dict[MessageId, float] = {}
+        self.own_rate: TokenBucket | None = None  # Holds our own messages to ``author_per_s``.
 
     def __len__(self) -> int:
         return len(self._messages)

@@ -17,7 +17,6 @@ from kukuri_sidecar.events import AccountChangedEvent, Event, StateChangedEvent,
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.topics.invitation import ACCOUNT_PREFIX, PREFIX
 from kukuri_sidecar.node.topics.inviting import invite_to_group
-from kukuri_sidecar.node.topics.leaving import CONNECT_S
 from kukuri_sidecar.notes import Note, noted
 from kukuri_sidecar.proto.group.account import core
 from kukuri_sidecar.proto.group.account.driver import Plan
@@ -39,6 +38,7 @@ from kukuri_sidecar.rooms.account.store import Store
 from kukuri_sidecar.rooms.blobs.progress import RequestId
 from kukuri_sidecar.rooms.enrolment.service import Enrolment
 from kukuri_sidecar.rooms.groups.warnings import OpenInvitations, RemovalFromAll
+from kukuri_sidecar.rooms.replication.handover import CONNECT_S
 from kukuri_sidecar.rooms.room_files.service import RoomFiles
 from kukuri_sidecar.wire.account import decode_label
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -346,9 +346,9 @@ class Account:
 
     async def is_as_confirmed(self, device: EndpointId, room: TopicId) -> bool:
         """Return whether the device is still in a group, which has taken nothing since ``confirm``."""
-        if (membership := self._groups.open.get(room)) is None:
+        if (membership := self._driver.find(room)) is None:
             return False
-        ours = Inventory(membership, self._files)
+        ours = Inventory(membership)
         for copy in ours.copies.values():
             await copy.settle()
         return (
@@ -404,7 +404,7 @@ class Account:
         return await self.fetch(device, None, rooms)
 
     def _rehearsal(self) -> tuple[core.Account, Mapping[bytes, Group]]:
-        rules, driver = self._checked(), RehearsalDriver(self._driver, self._groups.open)
+        rules, driver = self._checked(), RehearsalDriver(self._driver)
         return rules.rehearsal(driver), driver.groups()
 
     def _begin_removal(
@@ -412,7 +412,7 @@ class Account:
     ) -> Callable[[], list[Note]]:
         """Return what makes the notes, once the rules have worked."""
         of_keeper = [LAST_KEEPER] if list(self._driver.home.people.keepers) == [device] else []
-        removal = RemovalFromAll({self._groups.open[TopicId(room)]: groups[room] for room in groups}, device)
+        removal = RemovalFromAll({self._driver.of(room): groups[room] for room in groups}, device)
         rules.remove(device)
         return lambda: of_keeper + removal.notes()
 
@@ -504,7 +504,7 @@ class Account:
             self.wake()  # After a call of the host, ``run`` may have something to retry.
 
     def _is_catching_up(self, room: TopicId) -> bool:
-        topic = self._groups.open[room].topic
+        topic = self._driver.of(room).topic
         is_connecting = topic.join.candidates and anyio.current_time() < topic.opened_at + CONNECT_S
         return bool(
             topic.is_open and (topic.join.neighbors or is_connecting)

@@ -14,9 +14,10 @@ from kukuri_sidecar.proto.history.state_exchange import StateExchange
 from kukuri_sidecar.rooms.account.driver import NodeDriver
 from kukuri_sidecar.rooms.account.inventory import Inventory
 from kukuri_sidecar.rooms.replication.local_copy import LocalCopy
+from kukuri_sidecar.rooms.replication.part import copies_of
 from kukuri_sidecar.rooms.room_files.service import RoomFiles
 from kukuri_sidecar.wire.account import Report, decode_name, decode_report
-from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
+from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId
 
 READING_S = 10.0  # Ours: a removal must answer well within the 30 s for which clients wait.
 CATCHING_UP = Note(
@@ -91,8 +92,8 @@ class Completeness:
         rooms, whole = self._compared(device) if dry_run else self._at_removal[device], set()
         with anyio.move_on_after(READING_S), suppress(SidecarError):
             for room, was_compared in rooms.items():
-                if was_compared and (membership := self._files.groups.open.get(TopicId(room))):
-                    ours = Inventory(membership, self._files)
+                if was_compared and (membership := self._driver.find(room)):
+                    ours = Inventory(membership)
                     is_read = await ours.update() and len(ours.unopened) <= self.foreign.get(
                         (device, room), 0
                     )
@@ -113,8 +114,7 @@ class Completeness:
 
     def copies(self, room: bytes) -> list[LocalCopy]:
         """Return a group's history and state, as far as this device stores them."""
-        both = self._files.history.open.get(TopicId(room)), self._files.states.open.get(TopicId(room))
-        return [one for one in both if one]
+        return copies_of(self._files.groups.topics.get(room))
 
     def _reports(self, device: bytes) -> dict[bytes, Report]:
         reports = {}

@@ -22,7 +22,8 @@ from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.rooms.account.store import entries_under
 from kukuri_sidecar.rooms.groups.membership import Membership
 from kukuri_sidecar.rooms.groups.names import log_name
-from kukuri_sidecar.rooms.groups.service import Groups
+from kukuri_sidecar.rooms.groups.service import Groups, group_of
+from kukuri_sidecar.rooms.shared_state.service import state_of
 from kukuri_sidecar.wire.account import Directions, Ledger, SealedKey, decode_ledger, encode_ledger
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.hashes import content_hash
@@ -39,7 +40,8 @@ class NodeDriver:
     """Implements ``proto.group.account.driver.Driver``."""
 
     def __init__(self, service: Groups, home: TopicId, own_ticket: Callable[[], str]) -> None:
-        self.home, self.state = service.open[home], service.states.open[home]
+        topic = service.topics.get(home)
+        self.home, self.state = group_of.require(topic), state_of.require(topic)
         self.dropping: bytes | None = None  # The group that we leave only to join it with other keys.
         self._service, self._own_ticket = service, own_ticket
         self._entries: dict[bytes, tuple[object, list[tuple[bytes, bytes]]]] = {}
@@ -52,6 +54,14 @@ class NodeDriver:
     def groups(self) -> Mapping[bytes, Group]:
         """Return the joined and paused groups, without the home."""
         return {room: one.group for room, one in self._service.open.items() if one is not self.home}
+
+    def find(self, room: bytes) -> Membership | None:
+        """Return the membership of a joined or paused group."""
+        return group_of(self._service.topics.get(room))
+
+    def of(self, room: bytes) -> Membership:
+        """Return the membership of the home, or of one of ``groups()``."""
+        return group_of.require(self._service.topics.get(room))
 
     def entries(self, person: bytes) -> Iterable[tuple[bytes, bytes]]:
         """Return a person's entries; while the disk fails, those that were read last."""
@@ -73,7 +83,7 @@ class NodeDriver:
 
     def directions(self, room: bytes) -> Directions:
         """Return what an invitation to a group would say."""
-        topic = self._of(room).topic
+        topic = self.of(room).topic
         members, plan = (
             members_to_dial(topic, self._own_ticket(), self._service.peers),
             topic.settings.rendezvous,
@@ -82,18 +92,18 @@ class NodeDriver:
 
     def has_contact(self, room: bytes) -> bool:
         """Return whether a peer with the group's access key is connected."""
-        return room in self._service.open and self._of(room).has_contact
+        return bool((membership := self.find(room)) and membership.has_contact)
 
     def has_caught_up(self, room: bytes) -> bool:
         """Return whether a group has a neighbour's messages, or the home its state."""
-        if (membership := self._of(room)) is not self.home:
+        if (membership := self.of(room)) is not self.home:
             return membership.has_caught_up
         synced = self.state.catch_up.synced
         return bool(self.state.is_caught_up and synced and (synced.complete or self.state.is_full))
 
     def is_heard(self, room: bytes, record: bytes) -> bool:
         """Return whether another device or a keeper is known to hold an End."""
-        return self._of(room).is_heard(record)
+        return self.of(room).is_heard(record)
 
     # --- writing -------------------------------------------------------------------------------------------
 
@@ -101,24 +111,23 @@ class NodeDriver:
         """Put the ledger on the disk, if it has changed. Raises StorageError."""
         topic, notes = self.home.topic, b64encode(encode_ledger(self.ledger)).decode()
         if notes != topic.settings.account or topic.unsaved:
-            topic.settings = replace(topic.settings, account=notes)
+            topic.amend(account=notes)
             await _save(topic)
 
     async def carry_out(self, plan: Plan, obstacles: dict[bytes, str]) -> None:
         """Do each step durably before the next. Only a failed join does not raise, but is an obstacle."""
-        memberships = self._service.open
         changed = self._copy_sealed_keys()  # They share a file with the ledger, so one write saves all.
         await self.save_ledger()
         for topic in changed:
             if not topic.is_left:
                 await _save(topic)
-        for one in list(memberships.values()):
+        for one in list(self._service.open.values()):
             if not (one.is_log_saved or one.topic.is_left):
                 await one.commit()
             one.conversations.update()  # A key may have been lent, or a device released.
         for room, link in plan.promises:
-            if room in memberships:
-                await self._of(room).conversations.promise(link)
+            if membership := self.find(room):
+                await membership.conversations.promise(link)
         await self._write(plan.entries)
         for join in plan.joins:
             try:
@@ -127,13 +136,13 @@ class NodeDriver:
             except SidecarError as error:
                 obstacles[join.keys.topic_id] = error.message
         for room, seed in plan.keys.items():
-            if membership := memberships.get(TopicId(room)):
+            if membership := self.find(room):
                 if not seed:
                     await membership.conversations.secure()
                 membership.use_keys(membership.group.keys.with_person(seed))
                 await _save(membership.topic)
         for room in plan.asks:
-            if membership := memberships.get(TopicId(room)):
+            if membership := self.find(room):
                 self._service.ask_now(TopicId(room))
                 await _save(membership.topic)
 
@@ -148,10 +157,10 @@ class NodeDriver:
         """Put each key into its group's entry, which outlasts the home. Return the topics to save."""
         changed: dict[bytes, Topic] = {}
         for key in self.ledger.keys.values():
-            one, value = self._service.open.get(TopicId(key.room)), self.home.topic.topic_id + key.value
+            one, value = self.find(key.room), self.home.topic.topic_id + key.value
             if one and value not in one.group.sealed_keys:
                 one.group.sealed_keys += (value,)
-                one.topic.settings = replace(one.topic.settings, sealed_keys=one.group.sealed_keys)
+                one.topic.amend(sealed_keys=one.group.sealed_keys)
                 changed[key.room] = one.topic
             elif one and one.topic.unsaved:
                 changed[key.room] = one.topic
@@ -176,7 +185,7 @@ class NodeDriver:
             return
         if (topic := topics.find(room)) and not topic.is_open:
             raise ModeMismatch("the group is paused on this device: resume it with topic.join")
-        if (known := self._service.open.get(room)) and known.group.keys.secret != keys.secret:
+        if (known := self.find(room)) and known.group.keys.secret != keys.secret:
             if known.group.log.entries:  # It has been let in since the plan was made.
                 return
             self.dropping = room
@@ -193,9 +202,6 @@ class NodeDriver:
         schemes = None if named is None else [one for one in get_args(Scheme) if one in named]
         await topics.join(group_request(keys, name, schemes, hints, self._service.context.config))
 
-    def _of(self, room: bytes) -> Membership:
-        return self._service.open[TopicId(room)]
-
     def _read_sealed_keys(self) -> None:
         """Take back the keys from an earlier time in this account."""
         home, own_id = self.home.topic.topic_id, bytes(self.home.group.device.endpoint_id)
@@ -208,7 +214,7 @@ class NodeDriver:
         """A version without accounts leaves a group without telling us. Unlike damage, it erases the log."""
         profile = self._service.history.disk.profile
         for room, report in self.ledger.rooms.items():
-            is_missing = report.state == "in" and room not in self._service.open
+            is_missing = report.state == "in" and not self.find(room)
             if is_missing and profile and not os.path.lexists(profile.path / log_name(TopicId(room))):
                 self.ledger.rooms[room] = replace(report, state="left")
 

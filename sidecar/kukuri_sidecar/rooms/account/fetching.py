@@ -190,14 +190,14 @@ class Fetch:
                 await anyio.sleep(POLL_S)
         if not self._completeness.shares(room, self._device):
             raise _Incomplete(OUTSIDE)
-        ours = Inventory(self._files.groups.open[room], self._files)
+        ours = Inventory(self._driver.of(room))
         await self._catch_up(ours)
         question = random_bytes(self._files.context.rng) + ours.digest
         persons = ours.membership.access.own_persons
         answer = await self._ask(ours, question)
         await self._catch_up(ours)
         if persons != ours.membership.access.own_persons:  # Messages that were counted open now.
-            ours = Inventory(ours.membership, self._files)
+            ours = Inventory(ours.membership)
             await ours.update()
         unreadable = await self._get_files(ours, question, answer.file_list if answer else b"")
         if not ours.is_sound or (answer and not answer.is_sound):

@@ -48,9 +48,7 @@ class Giving:
                     is_shared = membership.topic.topic_id in self._driver.ledger.rooms
                     if is_shared and name not in self._busy and not ours.get(name, b"").startswith(question):
                         self._busy.add(name)
-                        self._tasks.start_soon(
-                            self._answer, Inventory(membership, self._files), device, name, question
-                        )
+                        self._tasks.start_soon(self._answer, Inventory(membership), device, name, question)
 
     async def _answer(self, ours: Inventory, device: bytes, name: bytes, question: bytes) -> None:
         with suppress(SidecarError):  # The other device then reports the group as incomplete.

@@ -10,7 +10,6 @@ import anyio
 from kukuri_sidecar.rooms.groups.membership import Membership
 from kukuri_sidecar.rooms.history.steps import PAUSE_S
 from kukuri_sidecar.rooms.room_files.scanner import Scanner
-from kukuri_sidecar.rooms.room_files.service import RoomFiles
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.history import position_of
@@ -23,15 +22,15 @@ NAME_CHARS = 255  # No file system has longer names, and a member may write anyt
 class Inventory(Scanner):
     """Call ``update`` before looking at it."""
 
-    def __init__(self, membership: Membership, files: RoomFiles) -> None:
-        super().__init__(membership.topic, files.groups)
+    def __init__(self, membership: Membership) -> None:
+        super().__init__(membership.topic)
         self.membership = membership
         self.files: dict[bytes, tuple[str, Lock | None]] = {}  # The tickets, by the files' names.
         self.shared_as: dict[str, str] = {}  # The names that authors have given, by ticket.
         self.opened: set[bytes] = set()  # The positions of private messages.
         self.unopened: set[bytes] = set()  # Nothing shows whether these are for us or for others.
         self.has_earlier = False  # Whether some are of an earlier person, which a handover may not cover.
-        self.attach(files.history.open.get(self.topic.topic_id), files.states.open.get(self.topic.topic_id))
+        self.attach()
 
     @property
     def digest(self) -> bytes:

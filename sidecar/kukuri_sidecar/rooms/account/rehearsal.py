@@ -7,16 +7,14 @@ from collections.abc import Iterable, Mapping
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.rehearsal import copy_of
 from kukuri_sidecar.rooms.account.driver import NodeDriver
-from kukuri_sidecar.rooms.groups.membership import Membership
 from kukuri_sidecar.wire.account import Directions
-from kukuri_sidecar.wire.ids import TopicId
 
 
 class RehearsalDriver:
     """Implements ``proto.group.account.driver.Driver``. The resulting plans are never carried out."""
 
-    def __init__(self, real: NodeDriver, memberships: Mapping[TopicId, Membership]) -> None:
-        self._real, self._memberships = real, memberships
+    def __init__(self, real: NodeDriver) -> None:
+        self._real = real
         self._groups = {room: copy_of(group) for room, group in real.groups().items()}
 
     def groups(self) -> Mapping[bytes, Group]:
@@ -41,7 +39,7 @@ class RehearsalDriver:
 
     def is_heard(self, room: bytes, record: bytes) -> bool:
         """An End that only the copy has counts as heard if a neighbour stays in the group."""
-        membership = self._memberships[TopicId(room)]
+        membership = self._real.of(room)
         if record in membership.group.log.by_id:
             return membership.is_heard(record)
         return any(one in self._groups[room].roster.active for one in membership.topic.join.neighbors)

@@ -9,7 +9,6 @@ from math import inf
 from typing import Literal
 
 import anyio
-from msgspec.structs import replace
 
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.net.bell import Bell
@@ -75,7 +74,7 @@ class Applicant:
         group, facts = membership.group, self._roll.facts(membership)
         if facts.has_listed and facts.has_opted_out and (invite := self._inviter(membership)):
             invite(group.wall_ms())  # Nobody gets it: it tells all admins that the removal is over.
-        membership.topic.settings = replace(membership.topic.settings, no_keeper=False)
+        membership.topic.amend(no_keeper=False)
         await _mark(membership, len(group.log.entries))
         self.wake()
 
@@ -288,6 +287,6 @@ def _is_marked(membership: Membership) -> bool:
 
 async def _mark(membership: Membership, enrolling: int | None) -> None:
     topic = membership.topic
-    topic.settings = replace(topic.settings, enrolling=enrolling)
+    topic.amend(enrolling=enrolling)
     if not topic.is_left:
         await topic.save()

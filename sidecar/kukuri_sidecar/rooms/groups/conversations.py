@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING
@@ -10,14 +9,14 @@ from typing import TYPE_CHECKING
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.events import GroupChangedEvent
 from kukuri_sidecar.node.storage.writer import Writer
+from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Grant
 from kukuri_sidecar.proto.group.private import is_first_device
 from kukuri_sidecar.rooms.groups.log_file import NOTE, LogFile
-from kukuri_sidecar.rooms.history.topic_history import TopicHistory
-from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.rooms.history.history import history_of
 
 if TYPE_CHECKING:
     from kukuri_sidecar.rooms.groups.handover import Handover
@@ -33,15 +32,15 @@ class Conversations:
 
     def __init__(
         self,
+        topic: Topic | None,
         group: Group,
         access: GroupAccess,
         topics: Topics,
-        histories: Mapping[TopicId, TopicHistory],
         file: LogFile | None,
         writer: Writer,
     ) -> None:
         self.notes: list[bytes] = []
-        self._group, self._access, self._topics, self._histories = group, access, topics, histories
+        self._topic, self._group, self._access, self._topics = topic, group, access, topics
         self._file, self._writer = file, writer
         self._opener: Opener | None = None
         self._handover: Handover | None = None
@@ -49,7 +48,7 @@ class Conversations:
     def update(self) -> None:
         """Start what has become necessary."""
         group = self._group
-        if (history := self._histories.get(group.keys.topic_id)) is None:
+        if (history := history_of(self._topic)) is None:
             return
         if self._opener is None and self._has_come_later():
             from kukuri_sidecar.rooms.groups.opener import Opener
@@ -123,6 +122,8 @@ class Conversations:
         self.notes.append(device)
         if self._file:  # If this fails, the next run hands over again.
             self._writer.submit(partial(self._file.append, [NOTE + device]))
-        if history := self._histories.get(topic_id := self._group.keys.topic_id):
-            history.topic.context.emit(GroupChangedEvent(topic_id.hex(), self._group.standing, []))
+        if history := history_of(self._topic):
+            history.topic.context.emit(
+                GroupChangedEvent(history.topic.topic_id.hex(), self._group.standing, [])
+            )
         self.update()

@@ -206,7 +206,8 @@ class JoinRequests:
         else:
             request: RequestState = "held" if self._group.keys.is_held else "unsent"
             applicant = Applicant(topic, self._peers, self._membership.greet, self._own_changed, request)
-        topic.applicant = self._applicant = applicant
+        self._applicant = applicant
+        topic.ask_through(applicant)
         if topic.is_open and applicant:
             topic.part(Joining).search()
             applicant.ask()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
-from kukuri_sidecar.rooms.groups.service import Groups
+from kukuri_sidecar.rooms.groups.service import Groups, group_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.knock import group_tag
 
@@ -55,5 +55,6 @@ class GroupKnocks:
         return (one for one in self._groups.open.values() if one.topic.is_open)
 
     def _seeking(self, peer: EndpointId) -> Iterator[Membership]:
-        found = filter(None, map(self._groups.open.get, self._groups.topics.known_in(peer)))
+        topics = self._groups.topics
+        found = filter(None, (group_of(topics.get(one)) for one in topics.known_in(peer)))
         return (one for one in found if one.topic.is_open and one.seeks(peer))

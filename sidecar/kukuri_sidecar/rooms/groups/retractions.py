@@ -8,7 +8,7 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.roster import Roster
-from kukuri_sidecar.rooms.history.history import History
+from kukuri_sidecar.rooms.history.history import history_of
 from kukuri_sidecar.rooms.history.steps import Background, Steps
 from kukuri_sidecar.rooms.history.topic_history import TopicHistory
 from kukuri_sidecar.wire.envelope import Envelope
@@ -19,11 +19,8 @@ from kukuri_sidecar.wire.ids import MessageId
 class Retractions:
     """Works in steps on the event loop. Calls ``done`` with the size of the log that the disk agrees with."""
 
-    def __init__(
-        self, topic: Topic, group: Group, access: GroupAccess, history: History, done: Callable[[int], None]
-    ) -> None:
+    def __init__(self, topic: Topic, group: Group, access: GroupAccess, done: Callable[[int], None]) -> None:
         self._topic, self._group, self._access = topic, group, access
-        self._histories = history.open
         self._done = done
         self._applied: dict[Retract, bool] = {}  # Whether each counted when the history last followed it.
         self._work: Background | None = None
@@ -61,7 +58,7 @@ class Retractions:
 
     @property
     def _history(self) -> TopicHistory | None:
-        return self._histories.get(self._topic.topic_id)
+        return history_of(self._topic)
 
     def _due(self) -> dict[Retract, bool]:
         """Return the verdicts that the history has not followed."""

@@ -37,6 +37,6 @@ async def read_unjoined(service: Groups, topic_id: TopicId, saved: TopicKeys | N
     notes = (await disk.writer.call(read_log, group, file, ())).notes
     if not group.log.entries:
         return None
-    conversations = Conversations(group, GroupAccess(group), service.topics, {}, None, disk.writer)
+    conversations = Conversations(None, group, GroupAccess(group), service.topics, None, disk.writer)
     conversations.notes = notes
     return Unjoined(group, conversations)

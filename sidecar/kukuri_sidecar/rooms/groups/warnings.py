@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import Protocol
 
 from kukuri_sidecar.errors import SidecarError
-from kukuri_sidecar.node.topics.leaving import LAST_ADMIN
 from kukuri_sidecar.notes import Note
 from kukuri_sidecar.proto.group.asking import public_key
 from kukuri_sidecar.proto.group.bound_links import is_bound
@@ -37,6 +36,10 @@ SAME_LINK = Note(
     "endpoint_ids",
 )
 _UNTIL_HEARD = "until one has heard of it, members write to the removed one"
+LAST_ADMIN = Note(
+    "last_admin",
+    "this is the last device of an admin, so without it nobody in the group can invite or remove people",
+)
 UNHEARD = Note("removal_unheard", f"no member is online: {_UNTIL_HEARD}")
 ONLY_REMOVED = Note("only_removed_online", f"no member is online except the removed one: {_UNTIL_HEARD}")
 PAUSED = Note(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Self
 
@@ -15,7 +15,7 @@ from kukuri_sidecar.node.service import Fill, NodeContext
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import TopicSettings
-from kukuri_sidecar.node.topics.topic import Place, Topic
+from kukuri_sidecar.node.topics.topic import Handle, Place, Topic
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.history.limits import (
     FOREVER_BYTES,
@@ -48,8 +48,9 @@ if TYPE_CHECKING:
     from kukuri_sidecar.rooms.history.store import HistoryStore
     from kukuri_sidecar.rooms.history.timeline.retraction import RetractOther
     from kukuri_sidecar.rooms.history.topic_history import TopicHistory
-    from kukuri_sidecar.rooms.replication.hidden_state import HiddenState
     from kukuri_sidecar.rooms.replication.saver import Saver
+
+history_of: Handle[TopicHistory] = Handle(Place.HISTORY)
 
 
 class History(Replication["TopicHistory", "HistoryStore"]):
@@ -62,7 +63,6 @@ class History(Replication["TopicHistory", "HistoryStore"]):
     ) -> None:
         super().__init__(context, peers, topics, disk, sender)
         self.following = Following()
-        self.states: Mapping[TopicId, HiddenState] = {}
         self.turn = Turns(context.timer_queue)
         self._profile = disk.profile
         peers.authors.on_change.connect(self._authors_changed)
@@ -105,8 +105,9 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             clock_ms = self._peers.hellos.clock_ms
             new = TopicHistory(topic, *loaded, self.sender, self.disk, ahead_s, clock_ms, self.turn)
             new.exchange.own_devices += self._former_devices or ()
-            topic.recorder = self.open[topic.topic_id] = new
-            new.states, new.on_due = self.states, partial(_resume, new)
+            self.open[topic.topic_id] = new
+            topic.record_with(new)
+            new.on_due = partial(_resume, new)
             self._follow_authors(new)
             new.changed()
             # The state is opened after the history.
@@ -200,8 +201,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
 
     def of(self, topic_id: TopicId) -> TopicHistory:
         """Return the history of a joined or paused topic. Raises UnknownTopic or ModeMismatch."""
-        self._topics.require(topic_id)
-        if history := self.open.get(topic_id):
+        if history := history_of(self._topics.require(topic_id)):
             history.save()
             return history
         raise ModeMismatch("this topic keeps no history: join it in mode signed with `history`")

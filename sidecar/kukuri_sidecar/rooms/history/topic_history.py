@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from math import inf
 from typing import Protocol, TypeVar, cast
 
@@ -42,7 +42,6 @@ from kukuri_sidecar.rooms.history.store import HistoryStore
 from kukuri_sidecar.rooms.history.turns import Turns
 from kukuri_sidecar.rooms.history.vouched import Vouched
 from kukuri_sidecar.rooms.replication.catch_up import CatchUp
-from kukuri_sidecar.rooms.replication.hidden_state import HiddenState
 from kukuri_sidecar.rooms.replication.local_copy import BACKLOG_BYTES, POLL_S, LocalCopy
 from kukuri_sidecar.rooms.replication.saver import Saver
 from kukuri_sidecar.rooms.replication.stream import HistorySender
@@ -52,7 +51,7 @@ from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import TIME_BYTES, HistoryPage, HistoryRequest, encode_history, position_of
-from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId, MessageId
 from kukuri_sidecar.wire.reconcile import Get, Kind, Outline, encode_reconcile
 
 SAVE_S = 0.02  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
@@ -159,7 +158,6 @@ class TopicHistory(LocalCopy):
         # ``groups.hiding`` keeps these: the hidden persons, and whether the index may not have followed them.
         self.hidden: frozenset[bytes] = frozenset()
         self.is_sweeping = bool(store.notes.below(HIDDEN, 1))
-        self.states: Mapping[TopicId, HiddenState] = {}  # In a group, read marks travel in the state.
         self.on_due: Callable[[], None] = lambda: None  # The table ``notes`` may name work to be done.
         self.on_neighbor: Callable[[], None] = lambda: None
         self._parts: dict[object, object] = {}

@@ -102,7 +102,8 @@ class Saving(Part):
             self._trace = trace
         if is_changed or trace != self._trace or topic.unsaved:
             error = await files.try_write()
-            self._trace, topic.unsaved = trace, trouble_of(error).value if error else None
+            self._trace = trace
+            topic.note_saving(trouble_of(error).value if error else None)
 
     async def erase(self) -> None:
         """Remove the entry with its secrets, and the trace."""

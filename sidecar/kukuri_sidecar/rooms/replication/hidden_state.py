@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
+from kukuri_sidecar.node.topics.topic import Handle, Place
+
 
 class Writing(Protocol):
     """A write on its way to the disk."""
@@ -39,3 +41,6 @@ class HiddenState(Protocol):
 
     def write(self, changes: Mapping[bytes, bytes | None]) -> Writing:
         """Commit and push a write. Raises why it cannot even wait."""
+
+
+hidden_state_of: Handle[HiddenState] = Handle(Place.STATE)

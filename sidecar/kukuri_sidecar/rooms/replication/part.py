@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Protocol
 import anyio
 
 from kukuri_sidecar.common_types import NeighborDownReason
-from kukuri_sidecar.node.topics.leaving import PREVIEW_S, hand_over
 from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.streams import Told
-from kukuri_sidecar.node.topics.topic import Part, Topic
+from kukuri_sidecar.node.topics.topic import Handle, Part, Place, Topic
+from kukuri_sidecar.rooms.replication.handover import PREVIEW_S, hand_over
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -22,6 +22,12 @@ if TYPE_CHECKING:
     from kukuri_sidecar.rooms.replication.sql_store import SqlStore
 
 POLL_S = 0.05
+_COPIES: tuple[Handle[LocalCopy], ...] = Handle(Place.HISTORY), Handle(Place.STATE)
+
+
+def copies_of(topic: Topic | None) -> list[LocalCopy]:
+    """Return a topic's history and state, as far as it has them."""
+    return [copy for of in _COPIES if (copy := of(topic))]
 
 
 class Owner(Protocol):
@@ -64,6 +70,12 @@ class CopyPart(Part):
         self._loaded: tuple[SqlStore, Saver | None] | None = None
         self._copy: LocalCopy | None = None
 
+    @property
+    def held(self) -> LocalCopy | None:
+        """The copy, from its start until it is released or erased."""
+        copy = self._service.open.get(self.topic.topic_id)
+        return copy if copy and copy.topic is self.topic else None
+
     async def load(self, settings: TopicSettings) -> None:
         """Open the topic's file."""
         if self._copy is None and self._loaded is None:
@@ -78,7 +90,7 @@ class CopyPart(Part):
         """Start the copy or change its limits."""
         loaded, self._loaded = self._loaded, None
         self._service.apply(self.topic, loaded, before)
-        self._copy = self._service.open.get(self.topic.topic_id)
+        self._copy = self.held
 
     def access_changed(self) -> None:
         """Follow who has gone from a group."""

@@ -22,8 +22,8 @@ LOOK_S = 2.0  # Ours: a removal waits no longer for a long history to be read.
 async def may_hold_files(files: RoomFiles, membership: Membership, keeper: EndpointId) -> bool:
     """Return False if the keeper stores no files, or if the group names none."""
     topic, own_id = membership.topic, files.peers.own_id
-    look = _Look(topic, files.groups)
-    look.attach(files.history.open.get(topic.topic_id), files.states.open.get(topic.topic_id))
+    look = _Look(topic)
+    look.attach()
     if keeper in topic.join.neighbors and look.has_caught_up:
         if not await _was_asked(files, topic.topic_id):
             return False

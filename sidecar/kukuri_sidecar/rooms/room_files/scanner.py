@@ -8,10 +8,12 @@ from zlib import crc32
 
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.store import Row
-from kukuri_sidecar.rooms.groups.service import Groups
+from kukuri_sidecar.rooms.groups.service import group_of
+from kukuri_sidecar.rooms.history.history import history_of
 from kukuri_sidecar.rooms.history.topic_history import TopicHistory
 from kukuri_sidecar.rooms.replication.follower import Follower
 from kukuri_sidecar.rooms.shared_state.replica import Replica
+from kukuri_sidecar.rooms.shared_state.service import state_of
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.history import TIME_BYTES
 from kukuri_sidecar.wire.private_files import private_names_in
@@ -54,8 +56,8 @@ class Scanner:
     reads_received = False
     reads_hidden = True  # Hiding can be undone, so it stops only the fetching of files, and loses none.
 
-    def __init__(self, topic: Topic, groups: Groups) -> None:
-        self.topic, self._groups = topic, groups
+    def __init__(self, topic: Topic) -> None:
+        self.topic = topic
         self.history: TopicHistory | None = None
         self.state: Replica | None = None
         self._messages: Follower[Row] | None = None
@@ -64,8 +66,9 @@ class Scanner:
         self._own_retractions: set[bytes] = set()
         self._records_read = 0
 
-    def attach(self, history: TopicHistory | None, state: Replica | None) -> None:
-        """Follow these copies from now on."""
+    def attach(self) -> None:
+        """Follow the copies that the topic has now."""
+        history, state = history_of(self.topic), state_of(self.topic)
         if history is not self.history or state is not self.state:
             saved = self.cursors()
             self.history, self.state, self._records_read = history, state, 0
@@ -236,7 +239,7 @@ class Scanner:
             return True
         from kukuri_sidecar.wire.group_log import Retract
 
-        if (membership := self._groups.open.get(self.topic.topic_id)) is None:
+        if (membership := group_of(self.topic)) is None:
             return False
         log = membership.group.log
         for entry in log.entries[self._records_read :]:

@@ -27,7 +27,6 @@ from kukuri_sidecar.rooms.blobs.constants import HAS_PRIVATE
 from kukuri_sidecar.rooms.groups.service import Groups
 from kukuri_sidecar.rooms.history.history import History
 from kukuri_sidecar.rooms.room_files.constants import ALPN, FILES_STREAM, FRAME_BYTES, INDEX_FILE
-from kukuri_sidecar.rooms.shared_state.service import SharedStates
 from kukuri_sidecar.wire.ids import BlobHash, EndpointId, TopicId
 
 if TYPE_CHECKING:
@@ -56,12 +55,12 @@ class RoomFiles(Service, StreamHandler):
         context: NodeContext,
         peers: PeerPool,
         topics: Topics,
-        stores: tuple[History, SharedStates, Blobs],
+        stores: tuple[History, Blobs],
         groups: Groups,
         profile: Profile | None,
     ) -> None:
         self.context, self.peers, self.profile = context, peers, profile
-        self.history, self.states, self.blobs = stores
+        self.history, self.blobs = stores
         self.groups, self._topics = groups, topics
         self.keeper_bytes: int | None = None
         self.joined: dict[TopicId, Topic] = {}

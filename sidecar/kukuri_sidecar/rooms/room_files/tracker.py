@@ -10,13 +10,11 @@ from kukuri_sidecar.node.service import Signal
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.rooms.groups.service import Groups
-from kukuri_sidecar.rooms.history.topic_history import TopicHistory
 from kukuri_sidecar.rooms.replication.follower import STEP_ROWS
 from kukuri_sidecar.rooms.room_files.mentions import Draft, Mention, Mentions, Retracted
 from kukuri_sidecar.rooms.room_files.scanner import Cursors, Found, Scanner
 from kukuri_sidecar.rooms.room_files.trash import Grace
 from kukuri_sidecar.rooms.shared_state.merge import Merged
-from kukuri_sidecar.rooms.shared_state.replica import Replica
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket
 from kukuri_sidecar.wire.history import TIME_BYTES
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId
@@ -32,7 +30,8 @@ class Tracker(Scanner):
     reads_received = True
 
     def __init__(self, topic: Topic, groups: Groups, mentions: Mentions, wake: Callable[[], None]) -> None:
-        super().__init__(topic, groups)
+        super().__init__(topic)
+        self._groups = groups
         self.mentions = mentions
         self.on_news: Signal[[set[BlobHash]]] = Signal()  # with the files whose saved mentions have changed
         self.grace = Grace()
@@ -44,17 +43,22 @@ class Tracker(Scanner):
         self._saved: Cursors | None = None
         self._expiry_after, self._unchecked = MESSAGE, 0
 
-    def attach(self, history: TopicHistory | None, state: Replica | None) -> None:
-        """Follow these copies. They tell of what may be gone again before we read it."""
+    def attach(self) -> None:
+        """Follow the topic's copies. They tell of what may be gone again before we read it."""
+        super().attach()
+        if self.history:
+            self.history.on_retracting = self._retracting
+        if self.state:
+            self.state.on_merged = self._merged
+
+    def detach(self) -> None:
+        """Stop following the copies."""
         if self.history:
             self.history.on_retracting = None
         if self.state:
             self.state.on_merged = None
-        super().attach(history, state)
-        if history:
-            history.on_retracting = self._retracting
-        if state:
-            state.on_merged = self._merged
+        saved, self.history, self.state = self.cursors(), None, None
+        self.resume(saved)
 
     @property
     def has_work(self) -> bool:

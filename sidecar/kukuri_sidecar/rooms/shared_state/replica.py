@@ -221,8 +221,10 @@ class Replica(LocalCopy):
 
     def enqueue(self, call: HostCall) -> HostCall:
         """Put a call in line. The first of a burst is committed at once, and the rest together."""
-        if self.is_closed or (call.changes and self.topic.is_leaving):
+        if self.is_closed:
             raise UnknownTopic("this topic is being left")
+        if call.changes:
+            self.topic.require_writable()
         if self.waiting_bytes + call.size_bytes > MAX_WAITING_BYTES:
             reason = "too many writes wait for the disk: await each one"
             raise LimitReached(reason, limit="state_waiting_bytes", max=MAX_WAITING_BYTES, retry_at_ms=None)

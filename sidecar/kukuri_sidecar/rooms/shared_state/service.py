@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, cast
 
 import anyio
@@ -13,17 +13,18 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import Fill, NodeContext
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import TopicSettings
-from kukuri_sidecar.node.topics.topic import Place, Topic
+from kukuri_sidecar.node.topics.topic import Handle, Place, Topic
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.history.limits import MEMORY_STATE_BYTES, STATE_BYTES
 from kukuri_sidecar.rooms.replication.inbox import MAX_INBOX_BYTES
+from kukuri_sidecar.rooms.replication.part import copies_of
 from kukuri_sidecar.rooms.replication.service import LAST_SEND_S, Replication, chosen
 from kukuri_sidecar.rooms.replication.stream import HistorySender
 from kukuri_sidecar.rooms.shared_state.files import MAX_WAITING_BYTES, STATE_STREAM, file_name
 from kukuri_sidecar.wire.ids import TopicId
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.rooms.replication.local_copy import LocalCopy
+    from kukuri_sidecar.rooms.replication.hidden_state import HiddenState
     from kukuri_sidecar.rooms.replication.saver import Saver
     from kukuri_sidecar.rooms.replication.sql_store import SqlStore
     from kukuri_sidecar.rooms.shared_state.layouts import Layouts
@@ -31,6 +32,10 @@ if TYPE_CHECKING:
     from kukuri_sidecar.rooms.shared_state.store import StateStore
 
 POLL_S = 0.005
+
+state_of: Handle[Replica] = Handle(Place.STATE)
+if TYPE_CHECKING:
+    _as_a_history_sees_it: Handle[HiddenState] = state_of
 
 
 class SharedStates(Replication["Replica", "StateStore"]):
@@ -43,7 +48,6 @@ class SharedStates(Replication["Replica", "StateStore"]):
     ) -> None:
         super().__init__(context, peers, topics, disk, sender)
         self.backlogged: set[TopicId] = set()  # Where the host writes faster than the disk.
-        self.histories: Mapping[TopicId, LocalCopy] = {}
         self._layouts: Layouts | None = None
 
     @property
@@ -62,7 +66,8 @@ class SharedStates(Replication["Replica", "StateStore"]):
     async def _before_ending(self, topic_id: TopicId | None) -> None:
         """Wait for the unsent entries of histories too, as this step comes last and both share its time."""
         states = chosen(self.open, topic_id)
-        waiting = [one.unsent for one in (*chosen(self.histories, topic_id), *states)]
+        topics = self._topics.loaded() if topic_id is None else [self._topics.get(topic_id)]
+        waiting = [one.unsent for topic in topics for one in copies_of(topic)]
         while waiting := [one for one in waiting if await one.can_be_sent()]:
             for one in waiting:
                 one.hurry()

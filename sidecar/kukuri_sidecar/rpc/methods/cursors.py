@@ -8,6 +8,7 @@ from msgspec import Meta
 
 from kukuri_sidecar.common_types import Params, Result, TopicIdText
 from kukuri_sidecar.errors import DecodeError, ModeMismatch, UnknownTopic
+from kukuri_sidecar.rooms.history.history import history_of
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.filters import FilterParams
 from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
@@ -93,7 +94,7 @@ def topic_unfollow(call: Call, params: TopicUnfollowParams) -> TopicUnfollowResu
 def follow(call: Call, topic: Topic, params: FollowParams) -> TopicFollowResult:
     """Open a cursor. Raises ModeMismatch for a keeper, and LimitReached."""
     service = call.server.node.history
-    history = service.open.get(topic.topic_id)
+    history = history_of(topic)
     opened = service.following.follow(
         topic, history, params.name, params.position(), past=params.past, wanted=params.wanted()
     )

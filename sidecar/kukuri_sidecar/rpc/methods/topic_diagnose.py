@@ -18,6 +18,7 @@ from kukuri_sidecar.common_types import (
     TopicIdText,
 )
 from kukuri_sidecar.errors import UnknownTopic
+from kukuri_sidecar.rooms.groups.service import group_of
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.insight import diagnostic_slots
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, read_topic_id
@@ -121,7 +122,7 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
     from kukuri_sidecar.node.topics.comparison import Comparison
 
     async with diagnostic_slots:
-        membership = node.groups.open.get(topic_id)
+        membership = group_of(topic)
         guests = membership.unknown_guests if membership else list
         diagnosis = TopicDiagnosis(node, node.insight, topic, lambda: node.groups.standing(topic_id), guests)
         diagnosis.group = membership.group if membership else None

@@ -11,7 +11,7 @@ from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.rooms.history.files import MAX_READ_MARKS, UNSENT
 from kukuri_sidecar.rooms.history.steps import Background, Steps
 from kukuri_sidecar.rooms.history.topic_history import TopicHistory
-from kukuri_sidecar.rooms.replication.hidden_state import HiddenState
+from kukuri_sidecar.rooms.replication.hidden_state import HiddenState, hidden_state_of
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.read_mark import ReadMark, decode_mark, encode_supplement, encode_whole
 from kukuri_sidecar.wire.state import own_prefix
@@ -33,7 +33,7 @@ class MarkSharing:
         self, history: TopicHistory, load: Callable[[bytes], ReadMark], changed: Callable[[], None]
     ) -> None:
         self._history, self._access, self._notes = history, history.topic.access, history.store.notes
-        self._state = history.states.get(history.topic.topic_id) if self._access.has_persons else None
+        self._state = hidden_state_of(history.topic) if self._access.has_persons else None
         self._load = load
         self._sending = Background(history)
         # The notes ``UNSENT`` carry these across a restart.

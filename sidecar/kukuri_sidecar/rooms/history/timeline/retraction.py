@@ -8,7 +8,7 @@ from itertools import chain
 
 import anyio
 
-from kukuri_sidecar.errors import SidecarError, UnknownMessage, UnknownTopic
+from kukuri_sidecar.errors import SidecarError, UnknownMessage
 from kukuri_sidecar.rooms.history.files import DUE, HAS_EDITED
 from kukuri_sidecar.rooms.history.folding import attachment_of
 from kukuri_sidecar.rooms.history.opening import Found, writer_of
@@ -44,8 +44,7 @@ async def retract_one(
         await store.settle()
         await store.database.writer.drained()
         await anyio.lowlevel.checkpoint()
-    if history.topic.is_leaving:  # Its handover would miss the retraction.
-        raise UnknownTopic("this topic is being left")
+    history.topic.require_writable()
     if is_own:
         if history.topic.join.neighbors:
             _retract_own(history, message, name)

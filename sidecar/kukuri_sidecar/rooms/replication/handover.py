@@ -14,16 +14,10 @@ from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s, poll
 if TYPE_CHECKING:
     from kukuri_sidecar.proto.history.exchange import HistoryExchange
 
-LONGEST_S = 20.0
 PREVIEW_S = 2.0  # Ours: a user waits for the dialog that shows the note.
-WRITING_S = 15.0  # Last writes may take this much of it, so that there is time to deliver them.
 STALLED_S = 5.0  # The wait ends if no neighbour takes anything for this long.
 CONNECT_S = 5.0  # A topic may take this long after a join to get its first neighbour.
 POLL_S, STALLED_POLL_S = 0.005, 0.05
-LAST_ADMIN = Note(
-    "last_admin",
-    "this is the last device of an admin, so without it nobody in the group can invite or remove people",
-)
 UNCONFIRMED = Note(
     "writes_unconfirmed",
     "no member has confirmed receiving everything that this device wrote, so some may be lost",
