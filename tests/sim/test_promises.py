@@ -73,7 +73,7 @@ def test_a_link_that_was_used_twice_hands_over_only_after_a_decision():
     ada = group_kit.founded()
     members = [group_kit.admitted(ada) for _ in range(2)]
     ticket = ada.invite("device", 1, group_kit.NOW_MS)[1]
-    conversations = Conversations(ada, GroupAccess(ada), None, {}, None, None)
+    conversations = Conversations(None, ada, GroupAccess(ada), None, None, None)
     conversations.notes += [one.id for one in ada.log.grants.values() if one.kind == "link"]
     group_kit.level(ada, *members)
     for member in members:  # Neither knows whom the other admits.

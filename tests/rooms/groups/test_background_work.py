@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from kukuri_sidecar.node.topics.topic import Place
 from kukuri_sidecar.rooms.groups.handover import Handover
 from kukuri_sidecar.rooms.groups.retractions import Retractions
 from kukuri_sidecar.wire.group_log import Retract
@@ -27,7 +28,8 @@ def test_a_retraction_holds_while_one_record_counts(history, valid):
     log = Mock(entries=entries)
     group = Mock(log=log, roster=Mock(log=log))
     history.forget_retraction.return_value = True
-    work = Retractions(history.topic, group, Mock(), Mock(open={history.topic.topic_id: history}), Mock())
+    history.topic.placed = {Place.HISTORY: Mock(held=history)}
+    work = Retractions(history.topic, group, Mock(), Mock())
     for counted, applied, undone in [(valid, 1, 0), (valid, 1, 0), ([], 1, 1), (valid, 2, 1)]:
         group.roster = Mock(log=log, counted=[entries[at] for at in counted])
         work.start()
