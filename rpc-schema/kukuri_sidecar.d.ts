@@ -804,7 +804,7 @@ export interface DiagnosedNeighbor {
   role: "keeper" | "member" | "unknown";
   /** How it is connected. */
   path: "direct" | "relay";
-  /** The version that its sidecar claims, or `0.2.0 or older`; null: it has not told. */
+  /** The version that its sidecar claims; null: it has not told. */
   version: string | null;
 }
 
@@ -3892,7 +3892,7 @@ export interface TopicUnfollowParams {
 export interface TopicUnfollowResult {
   /** false: the cursor was unknown, or had already ended. */
   was_open: boolean;
-  /** Always true. Sidecars without the event `topic.caught_up` lack this field. */
+  /** Always true. */
   tells_caught_up: boolean;
 }
 

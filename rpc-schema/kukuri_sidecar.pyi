@@ -758,7 +758,7 @@ class DiagnosedNeighbor(TypedDict, total=False):
     path: Required[Literal["direct", "relay"]]
     """How it is connected."""
     version: Required[str | None]
-    """The version that its sidecar claims, or `0.2.0 or older`; null: it has not told."""
+    """The version that its sidecar claims; null: it has not told."""
 
 class DiagnosticsResultEvent(EventHeader, total=False):
     """A `diagnostics.run` request has finished one check. The final response repeats this result."""
@@ -3611,7 +3611,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: the cursor was unknown, or had already ended."""
     tells_caught_up: Required[bool]
-    """Always true. Sidecars without the event `topic.caught_up` lack this field."""
+    """Always true."""
 
 class UnsentFileInfo(TypedDict, total=False):
     """A shared file that no other device is known to hold."""

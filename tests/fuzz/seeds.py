@@ -122,7 +122,7 @@ SEEDS = {
             delivery.Page((b"ab", b"c")),
             delivery.Verdicts(((bytes(32), None),)),
             delivery.Present(((28, bytes(120)),)),
-            delivery.Greeting(True, 30),
+            delivery.Greeting(True),
         )
         for body in delivery.encode_delivery(message, 4096)
     ],

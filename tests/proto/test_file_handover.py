@@ -43,7 +43,7 @@ class Room:
     def may_hold(self, file, member):
         return member not in self.outsiders
 
-    def takes_copies(self, member):
+    def takes_copies(self):
         return self.has_spares
 
     def served_bytes(self, peer):

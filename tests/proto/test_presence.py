@@ -7,7 +7,7 @@ import pytest
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.presence import roll as rolls
 from kukuri_sidecar.proto.presence.neighbor import BURST_BYTES, BYTES_PER_S
-from kukuri_sidecar.proto.presence.records import LASTING_S, MAX_STATE_BYTES, Signer
+from kukuri_sidecar.proto.presence.records import LASTING_S, MAX_STATE_BYTES
 from kukuri_sidecar.proto.presence.roll import ANSWER_S, RENEW_S, SUSPECT_S, Change, Roll
 from kukuri_sidecar.wire.access import access_to
 from kukuri_sidecar.wire.delivery import SUSPECTED, Greeting, Present, decode_delivery, encode_delivery
@@ -28,7 +28,7 @@ def roll(secret, rng, keys=None, clock_ms=1_000):
 
 def meet(one, neighbor):
     one.neighbor_up(neighbor.endpoint_id, 0.0)
-    assert not list(one.receive(neighbor.endpoint_id, Greeting(True, 0), 0.0))
+    assert not list(one.receive(neighbor.endpoint_id, Greeting(True), 0.0))
     one.on_deadline(0.1)
 
 
@@ -187,16 +187,6 @@ def test_a_crash_shows_in_thirty_in_a_large_topic_and_calls_the_roll_at_a_bounde
         crowd.crash(gone := next(iter(crowd.rolls)))
         assert (crowd.run(30), crowd.is_right) == (len(crowd.rolls), True), gone
     assert max(crowd.sent.values()) < 8 * NEIGHBORS * 160
-
-
-def test_a_short_record_runs_out_unsuspected_and_a_call_to_hurry_is_ignored(rng):
-    ada = roll(ADA, rng)
-    said(ada)
-    record = Signer(access_to(TOPIC, None), CY, rng, lambda: 1).sign(b"{}", 28, 1.0)
-    assert hear(ada, Present(((28, record.content),))) == [Change(CY.endpoint_id, b"{}")]
-    assert hear(ada, Present(((SUSPECTED, record.content),))) == hear(ada, Greeting(False, 30)) == []
-    assert run(ada, 28.9) == ([], [])
-    assert run(ada, 700) == ([Change(CY.endpoint_id, None, is_timeout=True)], [])
 
 
 def test_a_neighbour_gets_records_only_once_it_has_greeted(rng):

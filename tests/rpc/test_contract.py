@@ -4,7 +4,6 @@ Every response must be the declared result or a declared error, and the process 
 """
 
 import json
-import re
 from collections.abc import Iterator
 from functools import cache
 from typing import Any
@@ -43,17 +42,6 @@ ALONE = {
     "enable_local": False,
     "net": {"bind_v4": "127.0.0.1:0", "bind_v6": None},
     "connect": {"timeout_ms": 100},
-}
-# The params whose refusal by an older sidecar the released clients explain or work around.
-WITH_FALLBACK = {
-    "topic.join": "access state free_files index greeting",
-    "topic.invite": "approval",
-    "topic.history": "where search search_fields with_person around after from not_from muted folded unread",
-    "topic.count": "by",
-    "topic.leave": "cursor_prefix",
-    "blob.add": "copy for_person",
-    "blob.get": "wait extension",
-    "blob.remove": "topic_id",
 }
 # Calls that succeed on the node of `walked`, in this order; the test varies each parameter to its limits.
 SCENARIO: list[tuple[str, Json]] = [
@@ -258,27 +246,6 @@ def play_scenario(host: Host) -> None:
             pass
     errors = host.result("log.get", level="error", limit=1000)["lines"]
     assert errors == []
-
-
-def test_the_words_by_which_clients_recognise_an_older_sidecar(host: Host) -> None:
-    """Released clients search ``reason`` for these words, which msgspec chooses. We will be older too."""
-
-    def refusal(method: str, **more: Json) -> tuple[str, str]:
-        good = next(params for name, params in SCENARIO if name == method)
-        ((_, answer),) = ask(host, method, [good | more])
-        data = answer["error"]["data"]
-        assert data["kind"] == "invalid_params"
-        return data["details"]["path"], data["details"]["reason"]
-
-    for method, names in WITH_FALLBACK.items():
-        path, reason = refusal(method, newer=True)
-        assert (path, "unknown" in reason.lower()) == ("newer", True), (method, reason)
-        for name in names.split():  # For a wrong value, the word would make a client drop the param.
-            path, reason = refusal(method, **{name: [[]]})
-            assert (path.startswith(name), "unknown" in reason.lower()) == (True, False), (method, reason)
-    path, reason = refusal("topic.history", where={"tags": [{"newer": 1}]})
-    assert re.match(r"where\b", path)
-    assert re.search("got `?object", reason)
 
 
 def test_every_configuration_field_at_every_edge(host: Host) -> None:

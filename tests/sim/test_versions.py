@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from kits.account_kit import events
-from kukuri_sidecar.node.topics.comparison import Comparison
+from kukuri_sidecar.node.topics.comparison import VERSION, Comparison
 from kukuri_sidecar.node.topics.streams import TopicStreams
 from kukuri_sidecar.proto.group.strangers import examine
 from kukuri_sidecar.rooms.groups.log_file import SWEPT, LogFile
@@ -33,13 +33,15 @@ async def codes(club, laptop):
     [
         ((0, 9, 12), "member", ["version_too_old"]),
         ((0, 9, 0), "keeper", ["version_too_old"]),
-        ((0, 10, 0), "member", ["version_differs"]),
+        ((0, 10, 0), "member", ["version_too_old"]),
+        ((0, 10, 9), "keeper", ["version_too_old"]),
+        ((0, 11, 0), "member", [] if VERSION[:2] == (0, 11) else ["version_differs"]),
         ((0, 100, 0), "member", ["version_differs"]),
         ((7, 0, 0), "member", ["version_differs"]),
     ],
 )
 @in_town
-async def test_only_a_version_before_0_10_is_asked_to_update(town, monkeypatch, version, role, found):
+async def test_only_a_version_before_0_11_is_asked_to_update(town, monkeypatch, version, role, found):
     club, ours = await Club(town).found(), Comparison._ours
     owner = club.membership(club.owner).topic
     monkeypatch.setattr(
@@ -58,6 +60,7 @@ async def test_only_a_version_before_0_10_is_asked_to_update(town, monkeypatch, 
         assert one["endpoint_id"] == other.id
         assert ".".join(map(str, version)) in one["message"]
         assert ("operator" in one["remedy"], "update" in one["remedy"]) == (role == "keeper", True)
+        assert "0.11.0 or newer" in one["remedy"]
 
 
 @pytest.mark.parametrize("is_sidecar", [True, False])
@@ -72,7 +75,8 @@ async def test_a_sidecar_without_a_version_is_too_old_but_a_plain_peer_is_not(to
     await sleep(120)
     assert [one["code"] for one in events(club.owner, "topic.mismatch")] == ["version_too_old"] * is_sidecar
     told = await diagnosis(club, club.owner)
-    assert [one["version"] for one in told["neighbors"]] == ["0.2.0 or older" if is_sidecar else None]
+    assert [one["version"] for one in told["neighbors"]] == [None]
+    assert ("version_too_old" in await codes(club, club.owner)) == is_sidecar
 
 
 def later_record(group, *, secret=None, parents=None, kind=9):

@@ -21,7 +21,7 @@ EXAMPLES = [
     (wire.ClockQuery(KEY, NONCE), f"07 {KEY.hex()} {NONCE.hex()}"),
     (wire.ClockProof(KEY, NONCE, 1, bytes(64)), f"08 {KEY.hex()} {NONCE.hex()} 0000000000000001 {'00' * 64}"),
     (wire.Present(((28, bytes(115)),)), f"09 75 001c {'00' * 115}"),
-    (wire.Greeting(True, 30), "0a 01 1e"),
+    (wire.Greeting(True), "0a 01 00"),
 ]
 
 

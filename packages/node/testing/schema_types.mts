@@ -3,7 +3,7 @@
 import { z } from "zod";
 
 import { useCount, useEntries, useMessages, useRooms, useUnread } from "../react.mjs";
-import type { JoinOptions, Room, Rooms, SharedFile, SharedState, StandardSchema } from "../rooms.d.cts";
+import type { Room, Rooms, SharedFile } from "../rooms.d.cts";
 import { roomsStore } from "../stores.mjs";
 
 declare const node: Rooms;
@@ -48,27 +48,16 @@ await post.room.react(post.id, post.reactions[0].emoji, post.data.at.getTime() >
 const byChannel = { where: { channel: ["dogs"] }, by: "channel" };
 export const numbers: number[] = [useCount(room, byChannel).data.dogs, (await room.count(byChannel)).dogs, await room.count(), useUnread(room).data];
 
-// What programs for 0.3.0 have written.
+// The types that the manual has a program name.
 export const named: Room<{ at: Date }, Date> = room;
 export const untyped: Room = room;
-export const wider: Room<unknown, unknown> = named;
-export const state: SharedState<Date> = room.state;
-export const options: JoinOptions<{ at: Date }> = { schema };
-export const join: Rooms["join"] = hook.join;
 export const file: SharedFile = await room.share("a");
-export const generic = <T,>(one: Room<T, T>, value: T) => [one.send(value), one.state.set("a", value)];
-export const opens = async <T,>(messages: z.ZodType<T>, value: T) => (await node.join("a", { schema: { messages } })).send(value);
-export const passes = async <T,>(messages: z.ZodType<T, T>, value: T) => (await node.join("a", { schema: { messages } })).send(value);
-await useRooms(node).data[0].send(1);
 const explicit = await node.join<{ n: number }>("a", { schema: { messages: z.object({ n: z.number().default(0) }) } });
 await explicit.send({ n: 1 });
 // @ts-expect-error Without an input type, a write takes what is read.
 await explicit.send({ n: "1" });
-declare const own: StandardSchema<number>;
-// @ts-expect-error Without an input type, a write takes what is read.
-await (await node.join("a", { schema: { messages: own } })).send("1");
 
-// Until 0.7.0 these resolved to nothing.
+// `Noted` promises both uses.
 export const acts: Array<() => Promise<void>> = [() => room.leave(), () => room.setRole("a", "admin")];
 export const notes: Array<string | null> = [(await room.leave()).note, (await room.setRole("a", "admin")).note, (await room.previewLeave()).note];
 

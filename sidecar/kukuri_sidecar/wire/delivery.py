@@ -32,7 +32,7 @@ _ANSWERED = struct.Struct(">36sII")
 _VERDICT = struct.Struct(">32sB")
 _QUERY = struct.Struct(">36s16s")
 _PROOF = struct.Struct(">36s16sq64s")
-_GREETING = struct.Struct(">?B")
+_GREETING = struct.Struct(">?x")  # 0.11.0 refuses a greeting without the second byte.
 _SESSION_KEY_BYTES = 36
 _PRESENT_BYTES = 4_096  # A neighbour with the default frame limit can read this, whatever ours is.
 
@@ -145,7 +145,6 @@ class Greeting(NamedTuple):
     """
 
     asks: bool
-    hurry_s: int = 0  # For this long, 0.10.0 signs short lives. We send 0, and ignore it.
 
 
 DeliveryMessage: TypeAlias = (

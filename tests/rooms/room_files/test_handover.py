@@ -9,7 +9,7 @@ import pytest
 from kits.handover_kit import Questions, handover_of, hold, inside, node_of, pair, room_of_two, topic_of
 from kits.named_rows import table
 from kukuri_sidecar.errors import StorageError
-from kukuri_sidecar.rooms.room_files import handover, holders
+from kukuri_sidecar.rooms.room_files import handover
 from kukuri_sidecar.rooms.room_files.freeing import Freeing
 from kukuri_sidecar.rooms.room_files.mentions import Mentions
 from kukuri_sidecar.rooms.room_files.room import RETRY_S
@@ -198,17 +198,6 @@ async def test_a_file_whose_holder_is_removed_goes_to_another_member_unasked(tow
     assert file["hash"] in await questions.during(1)
     assert {one.peer.hex() for one in questions} == {cem.laptop.id}
     assert not await is_asked_after_download(ada, questions, file, node_of(ben).endpoint_id)
-
-
-@in_town
-async def test_a_member_of_an_earlier_release_gives_a_receipt_by_opening_the_file(town, monkeypatch):
-    monkeypatch.setattr(holders, "FIRST_WITH_SPARES", (999, 0))
-    ada, ben = await pair(town)
-    file = await share(ada)
-    assert not await is_sent(ada, 1)
-    assert await states(ada) == {file["hash"]: "unopened"}
-    assert await opens(ben, file)
-    assert await is_sent(ada, 1)
 
 
 @in_town

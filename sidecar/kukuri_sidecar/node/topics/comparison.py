@@ -23,7 +23,6 @@ from kukuri_sidecar.wire.shown_settings import ShownSettings
 # A host may reach its settings in several joins, and a neighbour that asks in a loop gets few answers.
 GATHER_S = 0.5
 VERSION = tuple(map(int, re.findall(r"\d+", __version__)[:3]))
-VERSIONLESS = "0.2.0 or older"
 
 _log = logging.getLogger(__name__)
 
@@ -44,15 +43,14 @@ class Comparison(Part):
         """Return what keeps data from passing between us and a neighbour."""
         theirs, is_keeper = self.theirs.get(peer), self.topic.is_keeper(peer)
         found = list(mismatches(self._ours(), theirs, is_keeper=is_keeper)) if theirs else []
-        if (version := self.version_of(peer)) and (theirs is None or theirs.version < OLDEST_VERSION):
-            found.insert(0, too_old(version, is_keeper=is_keeper))
+        is_too_old = theirs.version < OLDEST_VERSION if theirs else self._streams.is_versionless(peer)
+        if is_too_old:
+            found.insert(0, too_old(self.version_of(peer), is_keeper=is_keeper))
         return found
 
     def version_of(self, peer: EndpointId) -> str | None:
         """Return the version that a neighbour claims; None if it is no sidecar or has not told."""
-        if theirs := self.theirs.get(peer):
-            return dotted(theirs.version)
-        return VERSIONLESS if self._streams.is_versionless(peer) else None
+        return dotted(theirs.version) if (theirs := self.theirs.get(peer)) else None
 
     def keeps(self, peer: EndpointId, setting: str) -> bool | None:
         """Return whether a neighbour has ``history`` or ``state``; None while it may still tell."""

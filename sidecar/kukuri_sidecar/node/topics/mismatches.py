@@ -8,7 +8,7 @@ from typing import NamedTuple
 from kukuri_sidecar.wire.shown_settings import ShownSettings
 
 US, THEM = "this device", "another member"
-OLDEST_VERSION = (0, 10, 0)  # We are tested with members and keepers from this release on.
+OLDEST_VERSION = (0, 11, 0)  # We are tested with members and keepers from this release on.
 
 
 class Mismatch(NamedTuple):
@@ -37,10 +37,11 @@ def mismatches(ours: ShownSettings, theirs: ShownSettings, *, is_keeper: bool = 
                 yield one
 
 
-def too_old(version: str, *, is_keeper: bool) -> Mismatch:
+def too_old(version: str | None, *, is_keeper: bool) -> Mismatch:
     """Describe a neighbour whose version is before ``OLDEST_VERSION``."""
     who, owner = ("A keeper", "operator") if is_keeper else (THEM.capitalize(), "owner")
-    message = f"{who} runs version {version} of the sidecar, which is too old, so data may not pass."
+    which = f"version {version}" if version else "an early version"
+    message = f"{who} runs {which} of the sidecar, which is too old, so data may not pass."
     remedy = f"Ask its {owner} to update it to {dotted(OLDEST_VERSION)} or newer."
     return Mismatch("version_too_old", "version", False, message, remedy)
 

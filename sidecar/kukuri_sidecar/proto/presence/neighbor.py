@@ -48,6 +48,6 @@ class Neighbor:
 
     def _left_s(self, record: Record, now: float) -> int | None:
         if record.suspected_at is not None:
-            return SUSPECTED if record.is_lasting else None
+            return SUSPECTED
         left_s = round(record.expires_at - now)
         return left_s if left_s > 0 else None

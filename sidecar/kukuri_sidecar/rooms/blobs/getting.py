@@ -123,11 +123,6 @@ class Getting:
             call.done.set()
         raise UnknownBlob(REMOVED, providers={})
 
-    async def is_offered(self, wanted: Wanted, keys: TopicKeys | None) -> bool:
-        """Return whether a provider proves the size of a blob."""
-        with closing(self._search(wanted, keys)) as search:
-            return await search.find() is not None
-
     def is_receiving(self, blob_hash: BlobHash) -> bool:
         """Return whether a call has found a provider of the blob."""
         return any(call.search and call.search.has_found for call in self._calls.get(blob_hash, ()))

@@ -6,17 +6,13 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from kukuri_sidecar.node.topics.admission import is_entitled
-from kukuri_sidecar.node.topics.comparison import Comparison
 from kukuri_sidecar.proto.file_handover import File, Question
-from kukuri_sidecar.rooms.room_files.questions import ANSWER_S, asking
+from kukuri_sidecar.rooms.room_files.questions import asking
 from kukuri_sidecar.rooms.room_files.shelves import Site
-from kukuri_sidecar.rooms.room_files.spares import wanted_from
 from kukuri_sidecar.rooms.room_files.stakes import is_going, is_party
 from kukuri_sidecar.rooms.room_files.tracker import Tracker
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.room_files import Hold, Sealing, Status, name_of
-
-FIRST_WITH_SPARES = (0, 11)
 
 
 class Peer(NamedTuple):
@@ -76,9 +72,9 @@ class Holders:
         """Return whether a peer that has downloaded a file can give a member's receipt."""
         return not self._goes_too(file, peer) and self._is_member(peer) and peer not in self.neighbors()[0]
 
-    def takes_copies(self, member: EndpointId) -> bool:
-        """Return whether a member fetches a file when it is asked to."""
-        return self._room.topic.keys is not None and not self._is_older(member)
+    def takes_copies(self) -> bool:
+        """Return whether members fetch a file when they are asked to."""
+        return self._room.topic.keys is not None
 
     def served_bytes(self, peer: EndpointId) -> int:
         """Return a number that changes whenever a peer gets data of any file from us."""
@@ -88,10 +84,6 @@ class Holders:
         """Return the peer's answer. Raises TransferStalled and the errors of a dial."""
         topic, transfers, file = self._room.topic, self._site.blobs.transfers, question.file
         name = name_of(file.hash, is_collection=file.hash in transfers.store.folders.held)
-        if question.kind != "status" and self._is_older(question.peer):
-            # It knows no such question, but proves as any provider does that it has a file.
-            has_file = await transfers.is_offered(wanted_from(question.peer, topic, name, 0, ANSWER_S))
-            return Status.HELD if has_file else Status.DROPPED
         held = transfers.store.record(file.hash) if question.kind == "fetch" else None
         hold = None if question.kind == "status" else Hold(held.size if held else None, file.is_for_leave)
         name = Sealing(topic.access).seal_name(name) if topic.keys else name
@@ -105,7 +97,3 @@ class Holders:
 
     def _is_member(self, peer: EndpointId) -> bool:
         return self._room.topic.is_member(peer) and is_entitled(self._room.topic, peer)
-
-    def _is_older(self, member: EndpointId) -> bool:
-        shown = self._room.topic.part(Comparison).theirs.get(member)
-        return shown is not None and shown.version < FIRST_WITH_SPARES

@@ -34,7 +34,7 @@ FAILED_S = 10.0  # After a failure, the asker is sent on to the next member for 
 DAY_S = 86_400.0
 
 
-def wanted_from(peer: EndpointId, topic: Topic, name: bytes, max_bytes: int, timeout_s: float) -> Wanted:
+def wanted_from(peer: EndpointId, topic: Topic, name: bytes, max_bytes: int) -> Wanted:
     """Return the wish for a spare copy, of which only this peer may hear."""
     return Wanted(
         hash=BlobHash(name[:ID_BYTES]),
@@ -45,7 +45,7 @@ def wanted_from(peer: EndpointId, topic: Topic, name: bytes, max_bytes: int, tim
         target=None,
         overwrite=False,
         max_bytes=max_bytes,
-        timeout_s=timeout_s,
+        timeout_s=STALL_S,
         request_id=None,
         is_cache=True,
         is_spare=True,
@@ -200,7 +200,7 @@ class Spares:
                 or topic.is_leaving
             ):
                 return False
-            await self._transfers.get(wanted_from(job.peer, topic, job.name, size, STALL_S))
+            await self._transfers.get(wanted_from(job.peer, topic, job.name, size))
             cost = size
             return True
         except BlobCorrupt:  # What has arrived of any other download is counted when it resumes.

@@ -64,9 +64,7 @@ class TopicUnfollowResult(Result):
     """Result of `topic.unfollow`."""
 
     was_open: Annotated[bool, Meta(description="false: the cursor was unknown, or had already ended.")]
-    tells_caught_up: Annotated[
-        bool, Meta(description="Always true. Sidecars without the event `topic.caught_up` lack this field.")
-    ]
+    tells_caught_up: Annotated[bool, Meta(description="Always true.")]
 
 
 @rpc("topic.follow", errors=(UnknownTopic, ModeMismatch))

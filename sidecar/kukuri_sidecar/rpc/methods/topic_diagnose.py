@@ -64,7 +64,7 @@ class DiagnosedNeighbor(Result):
     path: Annotated[Literal["direct", "relay"], Meta(description="How it is connected.")]
     version: Annotated[
         str | None,
-        Meta(description="The version that its sidecar claims, or `0.2.0 or older`; null: it has not told."),
+        Meta(description="The version that its sidecar claims; null: it has not told."),
     ]
 
 
