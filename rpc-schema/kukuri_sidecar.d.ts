@@ -1569,6 +1569,8 @@ export interface InitializeParams {
   storage_key_hex?: string | null;
   /** Configuration fields that should not have their default value, nested as in `config.schema.json`. Default: {}. */
   config?: Config;
+  /** For a restart after a crash. These calls are applied to `config` in order, before the first packet, and saved if they have `persist`. One that its method would refuse is left out as a whole, and does not make the start fail. Default: []. */
+  unanswered?: Array<UnansweredCall>;
 }
 
 /** Result of `initialize`. The node is now running and reports its activity through events. */
@@ -1589,6 +1591,8 @@ export interface InitializeResult {
   warnings: Array<string>;
   /** Number of topics that were joined again because of `remember` in `topic.join`. */
   restored_topics: number;
+  /** For each call of `unanswered`: false if it was refused, or is a dry run. */
+  applied: Array<boolean>;
 }
 
 /** Somebody who asks to get in, until `group.approve` or `group.decline`. */
@@ -3894,6 +3898,14 @@ export interface TopicUnfollowResult {
   was_open: boolean;
   /** Always true. Sidecars without the event `topic.caught_up` lack this field. */
   tells_caught_up: boolean;
+}
+
+/** A change of the settings to which no sidecar has answered. */
+export interface UnansweredCall {
+  /** Method of the call. */
+  method: "config.set" | "node.set_offline";
+  /** Its params as JSON text, so that `initialize` can be read even if they cannot. */
+  params_json: string;
 }
 
 /** A shared file that no other device is known to hold. */

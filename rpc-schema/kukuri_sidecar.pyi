@@ -1451,6 +1451,8 @@ class InitializeParams(TypedDict, total=False):
     """32 random bytes that the application keeps in the keychain of the system. They seal every key, password and invitation in the profile, also in an existing one, which from then on opens only with them. Without a profile they have no effect. null: do not seal."""
     config: Config
     """Configuration fields that should not have their default value, nested as in `config.schema.json`."""
+    unanswered: list[UnansweredCall]
+    """For a restart after a crash. These calls are applied to `config` in order, before the first packet, and saved if they have `persist`. One that its method would refuse is left out as a whole, and does not make the start fail."""
 
 class InitializeResult(TypedDict, total=False):
     """Result of `initialize`. The node is now running and reports its activity through events."""
@@ -1470,6 +1472,8 @@ class InitializeResult(TypedDict, total=False):
     """Problems that did not prevent the start, such as a damaged file in the profile; English sentences."""
     restored_topics: Required[int]
     """Number of topics that were joined again because of `remember` in `topic.join`."""
+    applied: Required[list[bool]]
+    """For each call of `unanswered`: false if it was refused, or is a dry run."""
 
 class JoinRequest(TypedDict, total=False):
     """Somebody who asks to get in, until `group.approve` or `group.decline`."""
@@ -3612,6 +3616,13 @@ class TopicUnfollowResult(TypedDict, total=False):
     """false: the cursor was unknown, or had already ended."""
     tells_caught_up: Required[bool]
     """Always true. Sidecars without the event `topic.caught_up` lack this field."""
+
+class UnansweredCall(TypedDict, total=False):
+    """A change of the settings to which no sidecar has answered."""
+    method: Required[Literal["config.set", "node.set_offline"]]
+    """Method of the call."""
+    params_json: Required[str]
+    """Its params as JSON text, so that `initialize` can be read even if they cannot."""
 
 class UnsentFileInfo(TypedDict, total=False):
     """A shared file that no other device is known to hold."""

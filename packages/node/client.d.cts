@@ -82,7 +82,7 @@ export declare class SidecarExit extends Error {
 export declare class SidecarClosed extends SidecarExit {}
 
 /**
- * `Kukuri.open` has refused a sidecar that is older than the client.
+ * `Kukuri.open` or `Sidecar.keep` has refused a sidecar that is older than the client.
  * @group Errors
  */
 export declare class SidecarTooOld extends Error {

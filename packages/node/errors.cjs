@@ -16,9 +16,6 @@ class RpcError extends Error {
   }
 }
 
-/** Marks an RpcError that came without a request's id, and so may be about another call. */
-const UNADDRESSED = Symbol("unaddressed");
-
 /** The process is gone; calls in flight may or may not have taken effect. `stderrTail` often says why. */
 class SidecarExit extends Error {
   constructor(what, code, signal, stderrTail) {
@@ -36,7 +33,7 @@ class SidecarClosed extends SidecarExit {
   }
 }
 
-/** `Kukuri.open` has refused a sidecar that is older than the client. */
+/** `Kukuri.open` or `Sidecar.keep` has refused a sidecar that is older than the client. */
 class SidecarTooOld extends Error {
   constructor({ message, ...fields }) {
     super(message);
@@ -59,4 +56,4 @@ function explained(error, method, params) {
   return { code: -32602, message: reason, data: { kind: "invalid_params", details: { path: "", reason } } };
 }
 
-module.exports = { explained, RpcError, SidecarClosed, SidecarExit, SidecarTooOld, UNADDRESSED };
+module.exports = { explained, RpcError, SidecarClosed, SidecarExit, SidecarTooOld };

@@ -2,6 +2,7 @@
  * A sidecar that is started again when it dies: 1 s, 2 s, 4 s … 30 s after its death, 1 s again after a good minute.
  * Calls wait for the next process; subscriptions go on with its events; settings and providers stay.
  */
+const { SidecarTooOld } = require("./errors.cjs");
 const { Feed } = require("./feed.cjs");
 const { KeptProviders } = require("./kept_providers.cjs");
 const { copyOf, KeptSettings } = require("./kept_settings.cjs");
@@ -16,6 +17,7 @@ const FORGOTTEN_MS = 1000;
 const EVENTS_AHEAD = 4096;
 const GOOD_LIFE_MS = 60_000;
 const NUMBERS_PER_PROCESS = 1e9; // exceeds the number of subscriptions that one process ever creates
+const ON_ANSWER = Symbol("onAnswer"); // the option of `call` that learns whether the sidecar has accepted it
 const STORAGE_ERROR = Symbol("storageError"); // after `close`: why the profile lacks something, or null
 
 class KeptSidecar {
@@ -71,7 +73,8 @@ class KeptSidecar {
   /** As Sidecar.call; the time-out includes waiting for a process. */
   async call(method, params = {}, options = {}) {
     const { timeoutMs = timeoutOf(method), signal } = knownOptions("call", options, CALL_OPTIONS);
-    const sender = (sidecar, given) => (...call) => this.#send(sidecar, ...call, { timeoutMs, signal: given, [HOLDER]: options[HOLDER] });
+    const sender = (sidecar, given) => (name, sent, onAnswer) =>
+      this.#send(sidecar, name, sent, { timeoutMs, signal: given, [HOLDER]: options[HOLDER], [ON_ANSWER]: onAnswer });
     // Waiting costs more than a small call, and leaves a timer behind.
     if (this.state.phase === "running" && this.#ahead === 0) {
       const send = sender(this.#process, signal);
@@ -175,7 +178,7 @@ class KeptSidecar {
   }
 
   async #launch() {
-    const sidecar = this.#spawn((params, send) => this.#settings.initialize(params, send));
+    const sidecar = this.#spawn((params, send) => this.#initialize(params, send));
     if (this.#process) this.#offset += NUMBERS_PER_PROCESS;
     this.#process = sidecar;
     const follow = (feed) => feed.follow(sidecar, this.#offset);
@@ -193,6 +196,18 @@ class KeptSidecar {
     for (const feed of this.#feeds) follow(feed).then(() => feed.release());
     this.#ready.resolve(sidecar);
     this.#enter({ phase: "running", pid: this.pid, run: this.run() });
+  }
+
+  async #initialize(params, send) {
+    const started = await this.#settings.initialize(params, send).catch((error) => {
+      // Such a sidecar does not start, and so does not tell its version.
+      if (error.kind === "invalid_params" && error.details.path === "unanswered") return null;
+      throw error;
+    });
+    const { refusalOf, tooOld } = await import("./version.mjs");
+    const refusal = started ? refusalOf(started.version) : tooOld("before 0.12.0");
+    if (refusal) throw new SidecarTooOld(refusal);
+    return started;
   }
 
   #enter(state) {
@@ -261,4 +276,4 @@ async function unless(signal, promise) {
   }
 }
 
-module.exports = { KeptSidecar, STORAGE_ERROR };
+module.exports = { KeptSidecar, ON_ANSWER, STORAGE_ERROR };

@@ -1,5 +1,5 @@
 /** Starts a sidecar for rooms. The rooms themselves are ES modules, because pages of Tauri load the same files. */
-const { RpcError, SidecarClosed, SidecarExit, SidecarTooOld } = require("./errors.cjs");
+const { RpcError, SidecarClosed, SidecarExit } = require("./errors.cjs");
 const { forStorageKey } = require("./find.cjs");
 const { STORAGE_ERROR } = require("./keep.cjs");
 const { copyOf } = require("./kept_settings.cjs");
@@ -18,7 +18,7 @@ const Kukuri = {
     const known = knownOptions("Kukuri.open", given, OPTIONS);
     const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, storageKey, ...options } = known;
     if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
-    const [{ eventFilter, Rooms }, { Streams }, { isTable }, { refusalOf }] = await Promise.all([import("./rooms.mjs"), import("./streams.mjs"), import("./payload.mjs"), import("./version.mjs")]);
+    const [{ eventFilter, Rooms }, { Streams }, { isTable }] = await Promise.all([import("./rooms.mjs"), import("./streams.mjs"), import("./payload.mjs")]);
     const params = { api_version: 1, client: { name: app }, config: copyOf(merged(isTable, network?.config, config)), ...sealing(given) };
     if (dataDir) params.data_dir = runtime.path.resolve(dataDir);
     // The key stays in this process, so that a restarted sidecar is the same member.
@@ -26,8 +26,6 @@ const Kukuri = {
     let id, rooms, closed;
     const prepare = async (sidecar) => {
       const started = await sidecar.call("initialize", params);
-      const refusal = refusalOf(started.version);
-      if (refusal) throw new SidecarTooOld(refusal);
       if (!id) for (const text of started.warnings) process.emitWarning(text, "KukuriWarning");
       id = started.endpoint_id;
       void rooms?.restarted(id); // Its calls wait until this function has returned.

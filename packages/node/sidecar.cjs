@@ -1,6 +1,6 @@
-const { explained, RpcError, SidecarClosed, SidecarExit, UNADDRESSED } = require("./errors.cjs");
+const { explained, RpcError, SidecarClosed, SidecarExit } = require("./errors.cjs");
 const { checkMayGetKey, findSidecar } = require("./find.cjs");
-const { KeptSidecar, STORAGE_ERROR } = require("./keep.cjs");
+const { KeptSidecar, ON_ANSWER, STORAGE_ERROR } = require("./keep.cjs");
 const { LineSplitter } = require("./lines.cjs");
 const { surviveClosedStderr, warnOfLogLine } = require("./logs.cjs");
 const { CALL_OPTIONS, KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
@@ -20,6 +20,7 @@ class Sidecar {
   #found; // the program, unless the app has named it
   #initialize; // sends `initialize` in the way of a KeptSidecar
   #pending = new Map(); // request id → { method, params, resolve, reject, onResult }
+  #onAnswers = new Map(); // request id → the function that learns its outcome, even if the caller has given up
   #subscriptions = new Map();
   #filters = new Map(); // subscription number → the params that created the subscription
   #continuing = new Set(); // holds the unanswered requests that continue a subscription
@@ -95,7 +96,7 @@ class Sidecar {
     if (method === "initialize" && this.#initialize) return await this.#initialize(params, send);
     if (method === "provider.register") return await this.#holders.register(options[HOLDER], params, send);
     if (method === "provider.unregister") return await this.#holders.unregister(options[HOLDER], params, send);
-    return await this.#request(method, params, timeoutMs, signal);
+    return await this.#request(method, params, timeoutMs, signal, undefined, options[ON_ANSWER]);
   }
 
   /** Subscribe to events; iterate the result. It may be called before `initialize`, so that no event is missed. */
@@ -171,11 +172,13 @@ class Sidecar {
     }
   }
 
-  async #request(method, params, timeoutMs, signal, onResult) {
+  async #request(method, params, timeoutMs, signal, onResult, onAnswer) {
+    if (signal?.aborted) onAnswer?.(false);
     signal?.throwIfAborted();
     if (this.#failure) throw this.#failure;
     if (this.#found && params?.storage_key_hex) checkMayGetKey(this.#found);
     const id = ++this.#lastId;
+    if (onAnswer) this.#onAnswers.set(id, onAnswer);
     let timer, abort, timeout;
     try {
       return await new Promise((resolve, reject) => {
@@ -188,7 +191,7 @@ class Sidecar {
         timer = setTimeout(() => giveUp((timeout = new DOMException(tooLate, "TimeoutError"))), timerMs(timeoutMs));
         abort = () => giveUp(signal.reason);
         signal?.addEventListener("abort", abort, { once: true });
-        this.#send(frame({ id, method, params }), () => this.#pending.has(id));
+        this.#send(frame({ id, method, params }), () => this.#pending.has(id) || this.#onAnswers.has(id));
       });
     } catch (error) {
       // These errors are made where the answer is read, so their stacks lack the caller.
@@ -229,10 +232,12 @@ class Sidecar {
     }
     if (message?.id === null && message.error) {
       // The sidecar could not read a request and cannot say which, so any open call may never be answered.
-      for (const { method, reject } of this.#pending.values()) reject(Object.defineProperty(new RpcError(method, message.error), UNADDRESSED, { value: true }));
+      for (const { method, reject } of this.#pending.values()) reject(new RpcError(method, message.error));
       if (this.#pending.size === 0) onProtocolError?.(line);
       return;
     }
+    this.#onAnswers.get(message?.id)?.(!message.error);
+    this.#onAnswers.delete(message?.id);
     const call = this.#pending.get(message?.id);
     if (!call) return; // given up by time-out or signal
     if (message.error) {

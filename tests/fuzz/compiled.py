@@ -45,7 +45,7 @@ def _params(request: Any) -> None:  # JSON that was classified
     method = METHODS.get(request["method"])
     if isinstance(method, Method):
         with suppress(InvalidParams):
-            method._decode(request.get("params") or {})
+            method.decode(request.get("params") or {})
 
 
 def _quic_header(data: bytes) -> None:

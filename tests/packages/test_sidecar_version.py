@@ -1,4 +1,4 @@
-"""`Kukuri.open` refuses a sidecar that is older than the client, in both Python clients and in Node."""
+"""`Kukuri.open` and `Sidecar.keep` refuse an older sidecar, in both Python clients and in Node."""
 
 import asyncio
 import json
@@ -33,7 +33,10 @@ await assert.rejects(opening, expected);
 
 // A process that was left behind would still hold the profile.
 const params = { api_version: 1, client: { name: "garden" }, config, data_dir: dataDir };
-const sidecar = Sidecar.keep((one) => one.call("initialize", params), { command });
+const prepare = (one) => one.call("initialize", params);
+await assert.rejects(Sidecar.keep(prepare, { command }).start(), expected);
+// The host of a page may be older than the page's client, and so go on.
+const sidecar = Sidecar.keep((one) => assert.rejects(prepare(one), SidecarTooOld), { command });
 try {
   await sidecar.start();
   const page = await loadPage(folder, sidecar, "main");
@@ -73,9 +76,20 @@ def test_python_refuses_an_older_sidecar_and_ends_it(older, client, tmp_path):
         asyncio.run(open_async()) if client == "async" else Kukuri.open("garden", **options).close()
     assert refused.value.details == {"sidecar": theirs, "client": __version__}
 
+    params = {"client": {"name": "garden"}, "config": CONFIG, "data_dir": str(options["data_dir"])}
+
+    def prepare(process):
+        return process.call("initialize", api_version=1, **params)
+
+    async def keep_async():
+        async with aio.Sidecar.keep(prepare, command, env=ENV):
+            pass
+
+    with pytest.raises(SidecarTooOld):
+        asyncio.run(keep_async()) if client == "async" else Sidecar.keep(prepare, command, env=ENV).start()
+
     # A process that was left behind would still hold the profile.
     with Sidecar(command, env=ENV) as sidecar:
-        params = {"client": {"name": "garden"}, "config": CONFIG, "data_dir": str(options["data_dir"])}
         assert sidecar.call("initialize", api_version=1, **params)["version"] == theirs
 
 

@@ -63,7 +63,7 @@ def test_advice_never_fails_for_any_param() -> None:
         for field in msgspec.structs.fields(method.params):
             for value in ("?", 0.5, [[]], [{"a.b[`": 1}], {"": 1}, {"a": {"0": []}}):
                 try:
-                    method._decode({field.encode_name: value})
+                    method.decode({field.encode_name: value})
                 except InvalidParams:
                     refused += 1
     assert refused > 1000

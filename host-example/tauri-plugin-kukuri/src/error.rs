@@ -7,7 +7,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 /// What a call can fail with. Switch on `kind`: the sidecar's own (rpc-schema/README.md), or one of ours:
 /// `sidecar_missing`, `sidecar_ended` (the call may or may not have taken effect), `timeout`, `not_allowed`,
-/// `keychain_error`.
+/// `keychain_error`, `sidecar_too_old`.
 #[derive(Clone, Debug, Serialize)]
 pub struct Error {
     pub kind: String,

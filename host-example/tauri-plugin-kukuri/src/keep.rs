@@ -46,7 +46,7 @@ pub enum State {
         retry_at_ms: u64,
     },
     /// The first start failed, for instance as another window has the profile, or a later one found the profile
-    /// locked. Only `start` tries again.
+    /// locked or the program too old. Only `start` tries again.
     Failed {
         reason: Error,
     },
@@ -142,9 +142,10 @@ impl Kukuri {
             let Some(change) = Change::of(method, &params) else {
                 return self.process().await?.call(method, params, None).await;
             };
+            let answered = self.0.settings.ask(change)?;
             tokio::select! {
                 biased;
-                Ok(answer) = self.0.settings.ask(change) => answer,
+                Ok(answer) = answered => answer,
                 reason = self.given_up() => Err(reason),
             }
         };
@@ -299,6 +300,7 @@ impl Kukuri {
                 key.forget().await;
                 ever = false;
             }
+            ever &= reason.kind != "sidecar_too_old"; // So would the same program.
             let start = self.0.start.notified();
             if !ever {
                 if self.tell(State::Failed { reason }) {
@@ -319,13 +321,7 @@ impl Kukuri {
 
     async fn launch(&self, program: Result<PathBuf>, key: &StorageKey) -> Result<Arc<Process>> {
         let (program, key) = (program?, key.get().await?);
-        let process = loop {
-            match self.initialized(&program, key.as_ref()).await {
-                Ok(process) => break process,
-                Err(error) if self.0.settings.blame(&error) => {}
-                Err(error) => return Err(error),
-            }
-        };
+        let process = self.initialized(&program, key.as_ref()).await?;
         self.0.settings.send_all(&process).await; // Calls that wait must not overtake these.
         self.each_feed(|feed| feed.process_runs(process.run));
         self.0.process.send_replace(Some(process.clone()));
@@ -339,11 +335,10 @@ impl Kukuri {
         let process = Process::spawn(program, self.0.config_file.as_deref())?;
         self.follow_all(&process).await; // before `initialize`, so that no event is missed
         let mut initialize = self.0.initialize.clone();
-        initialize["config"] = self.0.settings.for_start();
         if let Some(key) = key {
             initialize["storage_key_hex"] = key.clone();
         }
-        if let Err(error) = process.call("initialize", initialize, None).await {
+        if let Err(error) = self.0.settings.initialize(&process, initialize).await {
             process.close().await;
             return Err(error);
         }

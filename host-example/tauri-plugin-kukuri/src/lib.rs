@@ -24,6 +24,7 @@ mod restore;
 mod scope;
 mod settings;
 mod storage_key;
+mod version;
 
 use std::path::PathBuf;
 

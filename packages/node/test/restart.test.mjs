@@ -95,6 +95,21 @@ for (const [patch, expected] of [
   });
 }
 
+test("no part of a refused patch lets a packet out after a kill", async (t) => {
+  const dht = await listener(t);
+  const isReachedAfter = async (patch) => {
+    const quiet = { ...config, enable_dht: false, dht: { bootstrap_nodes: [dht.address] } };
+    const node = await open(t, { config: quiet, env: { ...env, KUKURI_SIDECAR_PERSIST_PEERS: "true" } });
+    await node.call("ping"); // Until the rooms have their subscription, calls are held back.
+    await cutOff(node, [patch]);
+    await assert.rejects(node.call("discovery.resolve", { endpoint_id: "ab".repeat(32), timeout_ms: 300 }));
+    await node.close();
+    return (await dht.heard()) > 0;
+  };
+  assert.equal(await isReachedAfter({ enable_dht: true, persist_peers: false }), false);
+  assert.equal(await isReachedAfter({ enable_dht: true }), true);
+});
+
 test("of the patches that a kill has left unanswered, only the wrong ones are dropped", async (t) => {
   const node = await open(t);
   const taken = await listener(t);
@@ -105,6 +120,38 @@ test("of the patches that a kill has left unanswered, only the wrong ones are dr
   assert.deepEqual([before.connect.backoff_max_ms, before.enable_dht], [3000, false]);
   await cutOff(node, [{ max_peers: "many", persist_peers: false }, { net: { bind_v4: taken.address } }, { colour: "red" }, { offline: true }, { relay: 5 }, { bandwidth: { adaptive: false } }]);
   assert.deepEqual(await configOf(node), { ...before, offline: true, bandwidth: { ...before.bandwidth, adaptive: false } });
+});
+
+test("patches that would not fit into the start are refused at once, and cost no other", async (t) => {
+  const downs = [];
+  const node = await open(t, { onDown: (reason) => downs.push(reason) });
+  const kindOf = (patch) => set(node, patch).then(() => "accepted", (error) => error.kind ?? error.name);
+  const kindsAtKill = async (...patches) => {
+    await node.call("ping");
+    return (await Promise.all([kill(node.sidecar), ...patches.map(kindOf)])).slice(1);
+  };
+  // Each quote takes two bytes in its own call, and four in `initialize`.
+  const [alone, large] = [300_000, 100_000].map((count) => ({ relay: { token: '"'.repeat(count) } }));
+  assert.deepEqual(await kindsAtKill(alone, large, large, large, { max_peers: 7 }), ["invalid_params", "SidecarExit", "limit_reached", "limit_reached", "SidecarExit"]);
+  assert.equal((await configOf(node)).max_peers, 7);
+
+  const spare = 512 * 1024 - JSON.stringify({ method: "config.set", params_json: '{"patch":{"a":""}}' }).length;
+  const [full, above] = [spare, spare + 1].map((count) => ({ a: "a".repeat(count) }));
+  assert.deepEqual([await kindOf(full), await kindOf(full)], ["invalid_config", "invalid_config"]);
+  assert.deepEqual(await kindsAtKill(above, full, {}), ["invalid_params", "SidecarExit", "limit_reached"]);
+  assert.equal((await configOf(node)).max_peers, 7);
+  assert.equal(downs.length, 2);
+});
+
+test("a patch whose call has given up is kept if the sidecar has applied it, and only then", async (t) => {
+  const node = await open(t);
+  const before = await configOf(node);
+  const calls = [set(node, { max_peers: 7 }, { timeoutMs: 0 }), set(node, { offline: true }, { signal: AbortSignal.abort() })];
+  await Promise.allSettled([...calls, set(node, { limits: { topics: 9 } })]);
+  const now = await configOf(node);
+  assert.deepEqual([now.offline, now.limits.topics], [before.offline, 9]);
+  await kill(node.sidecar);
+  assert.deepEqual(await configOf(node), now);
 });
 
 test("a patch made while no process runs is in the next initialize, unless its call has given up", async (t) => {

@@ -77,7 +77,7 @@ class Sidecar:
         ``prepare`` sets up each new process: it calls ``initialize`` and joins topics. ``on_down`` gets the
         cause of each failure and the seconds until the next start; it runs in a background thread.
         The pause doubles, up to 30 s. What ``config.set`` and ``node.set_offline`` have changed is merged
-        into each later ``initialize``.
+        into each later ``initialize``, which raises SidecarTooOld if the program is older than this client.
         """
         return KeptSidecar(lambda: cls(command, args=args, env=env, log=log), prepare, on_down, first_pause_s)
 

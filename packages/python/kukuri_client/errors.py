@@ -45,7 +45,7 @@ class SidecarClosed(SidecarExit):
 
 
 class SidecarTooOld(Exception):
-    """``Kukuri.open`` has refused a sidecar that is older than the client. ``details`` has both versions."""
+    """``Kukuri.open`` or ``Sidecar.keep`` has refused an older sidecar. ``details`` has both versions."""
 
     kind = "sidecar_too_old"
 

@@ -6,15 +6,16 @@ import itertools
 import json
 import logging
 import threading
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, NoReturn
 
-from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, explained, refusal
+from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, SidecarTooOld, explained, refusal
 from kukuri_client.feed import Feed
-from kukuri_client.patches import Attempts, Patch, Patches
+from kukuri_client.patches import Patch, Patches
+from kukuri_client.version import VERSION, require_version
 
 TIMEOUT_S = 30.0
 ENDING_S = 35.0  # A sidecar ends by itself within this time, of which a slow disk may take 30 s.
@@ -32,7 +33,7 @@ class Request:
     wake: Callable[[], None] = lambda: None
     feed: Feed | None = None  # receives the events if the call is `events.subscribe`
     patch: Patch | None = None  # what the call changes in the configuration of a kept sidecar
-    attempts: Attempts | None = None  # the params of a kept sidecar's `initialize`
+    unanswered: Sequence[Patch] = ()  # the patches that a kept sidecar's `initialize` has to judge
     is_done: bool = False
     result: Any = None
     error: Exception | None = None
@@ -98,7 +99,9 @@ class Session:
                     # The request stays pending, because only its response has the number to unsubscribe.
                     request.feed.close()
                 elif number in self._requests:
-                    if not (request.patch or request.attempts):  # Their answers say what the next start gets.
+                    if not (
+                        request.patch or request.unanswered
+                    ):  # Their answers say what the next start gets.
                         del self._requests[number]
                     self._send({"method": "$/cancelRequest", "params": {"id": number}})
             raise
@@ -113,10 +116,9 @@ class Session:
                     feed.push(message["params"])
             elif message.get("id") is None and "error" in message:
                 # The sidecar could not read a request and cannot say which, so all pending requests fail.
-                pending, self._requests = self._requests, {}
-                for failed in reversed(pending.values()):
-                    failed.patch = None  # It may have been applied all the same.
-                    self._answer(failed, message)
+                # Only patches go on waiting: the sidecar finds their ids, and the next start needs the truth.
+                for number in reversed([key for key, one in self._requests.items() if not one.patch]):
+                    self._answer(self._requests.pop(number), message)
             elif request := self._requests.pop(message.get("id", 0), None):
                 self._answer(request, message)
 
@@ -189,14 +191,14 @@ class Session:
     def _answer(self, request: Request, response: Json) -> None:
         told = response.get("error")
         error = RpcError(request.method, explained(told, request.method, request.params)) if told else None
-        if request.attempts:
-            with suppress(StopIteration):
-                request.params = request.attempts.send(error)
-                self.send(request)
+        if self.patches and request.patch:
+            self.patches.on_answer(request.patch, is_accepted=not error)
+        elif self.patches and request.method == "initialize":
+            try:
+                _note_start(self.patches, request, response, error)
+            except SidecarTooOld as too_old:
+                request.finish(None, too_old)
                 return
-        if self.patches and (calls := _after_answer(self.patches, request, error)):
-            self._configure(calls, None, partial(request.finish, response.get("result"), error))
-            return
         if error:
             if request.feed:
                 request.feed.end(error)
@@ -214,22 +216,6 @@ class Session:
             if feed := self._feeds.pop(request.params["subscription"], None):
                 feed.end()
         request.finish(response.get("result"), error)
-
-    def _configure(self, calls: Attempts, error: RpcError | None, then: Callable[[], None]) -> None:
-        """Call ``config.set`` with each of ``calls`` in turn, until they or the process end."""
-
-        def on_answer() -> None:
-            if request.error is None or isinstance(request.error, RpcError):
-                self._configure(calls, request.error, then)
-            else:
-                then()
-
-        try:
-            request = Request("config.set", calls.send(error), on_answer)
-        except StopIteration:
-            then()
-        else:
-            self.send(request)
 
     def _attach(self, feed: Feed, number: int) -> None:
         if previous := self._feeds.pop(number, None):
@@ -252,22 +238,21 @@ class Session:
 
 
 def _keep_settings(patches: Patches, request: Request) -> None:
-    if request.method == "initialize" and not request.attempts:
-        request.attempts = patches.attempts(request.params)
-        request.params = next(request.attempts)
+    if request.method == "initialize":
+        request.params, request.unanswered = patches.for_start(request.params)
     elif patch := request.patch:  # The calls of `prepare` have none, as it makes them again at each start.
-        request.params = patch.params
+        request.params = json.loads(patch.params_json)
         patches.on_send(patch)
 
 
-def _after_answer(patches: Patches, request: Request, error: RpcError | None) -> Attempts | None:
-    """Note the answer to a start or a patch. Return the calls to make before the caller gets it."""
-    if request.attempts and not error:
-        return patches.checks()
-    if not request.patch or (error and error.kind == "cancelled"):  # That call may have taken effect.
-        return None
-    patches.on_answer(request.patch, is_accepted=not error)
-    return patches.undo(request.patch) if error else None
+def _note_start(patches: Patches, request: Request, response: Json, error: RpcError | None) -> None:
+    """Take the answer to a kept sidecar's ``initialize``. Raises SidecarTooOld."""
+    if error is None:
+        require_version(response["result"]["version"])
+        if request.unanswered:
+            patches.on_start(request.unanswered, response["result"]["applied"])
+    elif error.kind == "invalid_params" and error.details.get("path") == "unanswered":
+        raise SidecarTooOld("before 0.12.0", VERSION)  # It does not start, and so does not tell its version.
 
 
 def timeout_of(method: str, given_s: float | None) -> float:

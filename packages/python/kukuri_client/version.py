@@ -1,4 +1,4 @@
-"""The client's version, which is also that of the oldest sidecar that ``Kukuri.open`` accepts."""
+"""The client's version, which is also that of the oldest sidecar that a kept sidecar accepts."""
 
 import re
 

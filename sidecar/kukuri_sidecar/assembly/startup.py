@@ -8,6 +8,7 @@ from pathlib import Path
 
 import anyio
 
+from kukuri_sidecar.assembly.live_config import Patch, apply_at_start
 from kukuri_sidecar.errors import ProfileInUse
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.config.exposure import exposure_warnings
@@ -50,6 +51,9 @@ class NodeOptions:
     secret_key_seed: bytes | None = field(default=None, repr=False)
     storage_key: bytes | None = field(default=None, repr=False)
     config: Layer = field(default_factory=dict)
+    patches: Sequence[
+        Patch | None
+    ] = ()  # They follow ``config``. None stands for a call that changes nothing.
     bundle: ConfigFile | None = None
     defaults: Layer = field(default_factory=dict)
     is_server: bool = False  # True for a ``serve`` command.
@@ -93,6 +97,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         defaults=options.defaults,
         is_server=options.is_server,
     )
+    applied = tuple(patch is not None and apply_at_start(settings, patch) for patch in options.patches)
     config, warnings = settings.effective.config, list(settings.warnings)
     if not options.is_server:  # A server is meant to be found, and usually bound to its public address.
         warnings += exposure_warnings(settings.effective)
@@ -147,6 +152,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
             settings.effective.locked,
             tuple(warnings),
             restored_topics=sum(not topic.is_paused for topic in topics),
+            applied=applied,
         ),
         profile=profile,
         files=files,

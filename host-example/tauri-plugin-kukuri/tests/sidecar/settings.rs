@@ -178,10 +178,13 @@ struct Case {
 }
 
 /// Returns a script that starts the sidecar with `env`, which the other tests of this process must not get.
-fn program_with(env: &HashMap<String, String>) -> PathBuf {
+fn program_with(name: &str, env: &HashMap<String, String>) -> PathBuf {
     let variables: Vec<_> = env.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let script = format!("#!/bin/sh\nexec env {} \"$KUKURI_SIDECAR_BIN\"\n", variables.join(" "));
-    let path = profile("locked");
+    script(name, &format!("exec env {} \"$KUKURI_SIDECAR_BIN\"", variables.join(" ")))
+}
+
+fn script(name: &str, line: &str) -> PathBuf {
+    let (script, path) = (format!("#!/bin/sh\n{line}\n"), profile(name));
     // A file that this process opens for writing is busy while another thread forks.
     let write = r#"printf %s "$0" > "$1" && chmod +x "$1""#;
     assert!(Command::new("sh").args(["-c", write, script.as_str()]).arg(&path).status().unwrap().success());
@@ -240,7 +243,7 @@ async fn run_case(app: &App, case: &Case) {
 fn the_cases_of_all_clients() {
     let text = include_str!("../../../../tests/packages/settings_after_a_crash.json");
     let table: Table = serde_json::from_str(text).unwrap();
-    let program = program_with(&table.env);
+    let program = program_with("locked", &table.env);
     // No string of Rust can hold half an emoji.
     for raw in table.cases.iter().filter(|raw| !raw.get().contains(r"\ud83c")) {
         let case: Case = serde_json::from_str(raw.get()).unwrap();
@@ -299,6 +302,30 @@ async fn reached_after(patch: Value, relay: &Value) -> [bool; 2] {
 }
 
 #[test]
+fn no_part_of_a_refused_patch_lets_a_packet_out_after_a_kill() {
+    let locked = HashMap::from([("KUKURI_SIDECAR_PERSIST_PEERS".into(), "true".into())]);
+    let program = program_with("quiet", &locked);
+    let outcome_of = |patch: Value| {
+        let (dht, address) = listener();
+        let app =
+            super::app(Options { ephemeral: true, program: Some(program.clone()), ..Options::default() });
+        block_on(async {
+            set(&app, json!({ "dht": { "bootstrap_nodes": [address] } })).await.unwrap();
+            crash(&app, pid(&app).await).await;
+            let (answer, ()) = tokio::join!(biased; set(&app, patch), async { app.kukuri().start() });
+            let nobody = json!({ "endpoint_id": "ab".repeat(32), "timeout_ms": 300 });
+            call(&app, "discovery.resolve", nobody).await.unwrap_err();
+            app.kukuri().close().await;
+            (answer.err().map(|error| error.kind), drain(&dht))
+        })
+    };
+    let refused = json!({ "enable_dht": true, "persist_peers": false });
+    assert_eq!(outcome_of(refused), (Some("env_locked".into()), false));
+    assert_eq!(outcome_of(json!({ "enable_dht": true })), (None, true));
+    std::fs::remove_file(program).unwrap();
+}
+
+#[test]
 fn no_packet_leaves_under_earlier_settings() {
     let mut relay = Command::new(std::env::var_os("KUKURI_SIDECAR_BIN").expect("it names the sidecar"))
         .args(["serve", "relay"])
@@ -315,4 +342,62 @@ fn no_packet_leaves_under_earlier_settings() {
         assert_eq!(reached_after(json!({ "relay": { "mode": "only" } }), &url).await, [false, false]);
     });
     relay.wait().unwrap(); // It closes stdin, which ends the relay.
+}
+
+#[test]
+fn patches_that_would_not_fit_into_the_start_are_refused_at_once_and_cost_no_other() {
+    let app = ephemeral();
+    // Each quote takes two bytes in its own call, and four in `initialize`.
+    let quotes = |count| json!({ "patch": { "relay": { "token": "\"".repeat(count) } } });
+    let empty = json!({ "method": "config.set", "params_json": r#"{"patch":{"a":""}}"# });
+    let full = |more| json!({ "patch": { "a": "a".repeat(512 * 1024 - empty.to_string().len() + more) } });
+    let kinds_while_down = async |calls: &[Value]| {
+        crash(&app, pid(&app).await).await;
+        json!(tokio::join!(biased; outcomes(&app, calls), async { app.kukuri().start() }).0)
+    };
+    block_on(async {
+        let small = json!({ "patch": { "max_peers": 7 } });
+        let calls = [quotes(300_000), quotes(100_000), quotes(100_000), quotes(100_000), small.clone()];
+        let kinds = json!(["invalid_params", "invalid_config", "limit_reached", "limit_reached", null]);
+        assert_eq!(kinds_while_down(&calls).await, kinds);
+        let kinds = json!(["invalid_params", "invalid_config", "limit_reached"]);
+        assert_eq!(kinds_while_down(&[full(1), full(0), small]).await, kinds);
+        assert_eq!(config(&app).await["config"]["max_peers"], 7);
+        app.kukuri().close().await;
+    });
+}
+
+/// Restarts into the real sidecar with `line` around it, while `patch` waits. Returns why the plugin has given up.
+fn refusal_of(name: &str, line: &str, patch: Option<Value>) -> Value {
+    let program = script(name, r#"exec "$KUKURI_SIDECAR_BIN""#);
+    let app = super::app(Options { ephemeral: true, program: Some(program.clone()), ..Options::default() });
+    let reason = block_on(async {
+        let first = pid(&app).await;
+        script(name, line);
+        crash(&app, first).await;
+        let waiting = async {
+            match patch {
+                Some(patch) => set(&app, patch).await,
+                None => call(&app, "ping", json!({})).await,
+            }
+        };
+        let (answer, ()) = tokio::join!(biased; waiting, async { app.kukuri().start() });
+        assert!(matches!(*app.kukuri().state().borrow(), State::Failed { .. }));
+        app.kukuri().close().await;
+        answer.unwrap_err()
+    });
+    std::fs::remove_file(program).unwrap();
+    json!([reason.kind, reason.details["sidecar"]])
+}
+
+#[test]
+#[cfg(target_os = "linux")] // Other seds have no -u.
+fn a_restart_into_an_older_sidecar_is_the_last() {
+    let relabelled = r#""$KUKURI_SIDECAR_BIN" | sed -u 's/"version":"[^"]*"/"version":"0.9.0"/'"#;
+    assert_eq!(refusal_of("older", relabelled, None), json!(["sidecar_too_old", "0.9.0"]));
+    // A sidecar that does not know the param refuses it as ours refuses one of another name.
+    let unknowing =
+        r#"sed -u s/unanswered/unheard_of/ | "$KUKURI_SIDECAR_BIN" | sed -u s/unheard_of/unanswered/g"#;
+    let patch = json!({ "max_peers": 7 });
+    assert_eq!(refusal_of("unknowing", unknowing, Some(patch)), json!(["sidecar_too_old", "before 0.12.0"]));
 }

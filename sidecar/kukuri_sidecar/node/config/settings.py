@@ -60,11 +60,15 @@ class Settings:
         sources["host"].values.update(host)
         if defaults:
             sources = {"defaults": ConfigSource(dict(defaults)), **sources}
-        self.warnings = [warning for source in sources.values() for warning in source.warnings]
+        self._source_warnings = [warning for source in sources.values() for warning in source.warnings]
         self._layers: dict[str, Layer] = {name: source.values for name, source in sources.items()}
         self.effective = merge(sources)
-        self.warnings += keeper_warnings(self.effective.config, is_server=is_server)
         self._host_at_start = self._layers["host"]
+
+    @property
+    def warnings(self) -> list[str]:
+        """What the start has to say about the files, and about the lists of keepers in force."""
+        return [*self._source_warnings, *keeper_warnings(self.effective.config, is_server=self._is_server)]
 
     @property
     def config(self) -> Config:

@@ -31,6 +31,7 @@ class Opened(Struct, frozen=True):
     locked: tuple[str, ...]
     warnings: tuple[str, ...]
     restored_topics: int
+    applied: tuple[bool, ...]  # for each patch of the start
 
 
 class StartupState(Struct, frozen=True, kw_only=True):
