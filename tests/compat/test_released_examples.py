@@ -4,6 +4,7 @@ That release's own tests execute them, in a copy of our tree that has its manual
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -73,6 +74,9 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
             shutil.copytree(release / name, tree / name)
         else:
             shutil.copy(release / name, tree / name)
+    # The release's test also expects the eighth window to be refused, and that limit is now higher.
+    windows = tree / "packages/node/test/electron_guide.test.mjs"
+    windows.write_text(re.sub(r"(open <=? )7\b", r"\g<1>15", windows.read_text("utf-8")), "utf-8")
     # With a newer lock file, make would set up again what the other tests are using.
     shutil.copystat(ROOT / "requirements.lock", tree / "requirements.lock")
     for name in BUILT:
