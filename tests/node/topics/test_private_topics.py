@@ -177,7 +177,7 @@ async def test_a_keeper_plants_nothing(village, number, way):
     assert set(reader.received) <= {SAID}
     assert content not in [row.content for row in reader.rows(ID)]
     if way == "live":
-        assert (reader.received, reader.topics.find(ID).invalid) == ([SAID], 1)
+        assert (reader.received, reader.topics.find(ID).traffic.invalid) == ([SAID], 1)
 
 
 async def test_a_members_unreadable_message_holds_up_nothing_and_bans_nobody(village):

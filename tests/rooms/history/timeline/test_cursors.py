@@ -63,7 +63,7 @@ async def test_fetched_messages_reach_a_cursor_and_count_where_no_event_is_wante
     reader = Reader(late)
     await late.enter(author)
     await until(lambda: reader.payloads == said)
-    assert (late.received, late.topics.require(TOPIC).messages_in) == ([], len(said))
+    assert (late.received, late.topics.require(TOPIC).traffic.messages_in) == ([], len(said))
 
 
 @pytest.mark.long
