@@ -26,6 +26,7 @@ from sixty_groups import GROUPS, device, set_clock
 from sixty_host import Sidecar, Version, require
 from sixty_profiles import _cached, nearly_empty
 
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs.constants import MAX_BLOBS
 from kukuri_sidecar.rooms.blobs.directory import DATA_SUFFIX
 from kukuri_sidecar.rooms.blobs.records import Use
@@ -57,7 +58,7 @@ async def _share(town: Town, folder: Path) -> None:
         if number < MAX_BLOBS + MAX_SPARES:
             with ada._running():
                 store.directory.write(blob_hash.hex() + DATA_SUFFIX, data)
-                store.keep(blob_hash, FILE_BYTES, Use(topic, topic, True, is_spare=True), None)
+                store.keep(blob_hash, FILE_BYTES, Use(topic, topic, PinKind.SPARE), None)
         return encode_blob_ticket(friend, blob_hash)
 
     for first in range(0, FILES, FILES_PER_MESSAGE):

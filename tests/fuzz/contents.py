@@ -16,7 +16,7 @@ from kukuri_sidecar.rooms.backup import archive
 from kukuri_sidecar.rooms.backup.amounts import Amount, Tally
 from kukuri_sidecar.rooms.blobs.folders.folder import Record
 from kukuri_sidecar.rooms.blobs.private_files import _pieces
-from kukuri_sidecar.rooms.blobs.records import Held
+from kukuri_sidecar.rooms.blobs.records import Stored
 from kukuri_sidecar.rooms.history import folding
 from kukuri_sidecar.rooms.history.content import Content, term_of
 from kukuri_sidecar.rooms.history.queries.index_keys import emoji_column
@@ -224,7 +224,9 @@ def content_seeds() -> dict[str, list[bytes]]:
     summary = archive.Summary(
         None, ["groups.json"], {"00010203": 7}, [], [], _ID.hex(), {"": Amount(1, 2, 3, 4)}
     )
-    held = Held(5, 1, None, (_ID.hex(),), trashed=((_ID.hex(), False),), left_days=(1, 2), is_encrypted=True)
+    held = Stored(
+        5, 1, None, (_ID.hex(),), trashed=((_ID.hex(), False),), left_days=(1, 2), is_encrypted=True
+    )
     return {
         "account_entry": [
             account.encode_name("link", _ID, _ID),

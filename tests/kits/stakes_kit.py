@@ -1,6 +1,6 @@
 """Plain inputs for the decisions about a room's files, and tables of named rows."""
 
-from kukuri_sidecar.rooms.blobs.records import Held
+from kukuri_sidecar.rooms.blobs.records import Stored
 from kukuri_sidecar.rooms.room_files.mentions import Named
 from kukuri_sidecar.rooms.room_files.receipts import Receipt
 from kukuri_sidecar.wire.access import TopicAccess
@@ -40,7 +40,7 @@ class Roster(TopicAccess):
 
 
 def held(size=1, audiences=(ROOM,), **uses):
-    return Held(size, 0, None, audiences, **uses)
+    return Stored(size, 0, None, audiences, **uses).held()
 
 
 def named(**fields):

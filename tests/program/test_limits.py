@@ -54,7 +54,7 @@ OF_ONE = """
     proto.delivery.state.max_message_bytes proto.delivery.topic.MAX_AUTHORS proto.delivery.clocks.MAX_DOUBTS
     proto.history.pull.MAX_OPEN_SURVEYS rooms.history.timeline.cursors.MAX_WAITING_BYTES
     node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
-    proto.group.keyring.MAX_EARLIER rooms.room_files.tracker.MAX_UNSAVED
+    proto.group.keyring.MAX_EARLIER rooms.room_files.references.MAX_UNSAVED
     proto.group.exchange.MAX_OFFERED_BYTES proto.group.exchange.MAX_KNOCKS proto.group.gaps.MAX_REFUSED
     proto.group.holding.MAX_APPLICATIONS proto.group.holding.MAX_VERSIONS
     proto.group.holding.MAX_SHARED_PLACES

@@ -9,7 +9,7 @@ import pytest
 from blake3 import blake3
 
 from kukuri_sidecar.rooms.blobs import aliases, directory
-from kukuri_sidecar.rooms.blobs.records import Held
+from kukuri_sidecar.rooms.blobs.records import Stored
 from kukuri_sidecar.rooms.blobs.store import Store
 
 ROOM = "ab" * 32
@@ -24,7 +24,7 @@ def write(file, data):
 
 def stored(folder, data, topics=(ROOM,)):
     """Write a blob with a copy for the host, and return its three files."""
-    name, record = blake3(data).hexdigest(), msgspec.json.encode(Held(len(data), 0, None, topics, topics))
+    name, record = blake3(data).hexdigest(), msgspec.json.encode(Stored(len(data), 0, None, topics, topics))
     contents = {f"{name}.json": record, f"{name}.data": data, f"{aliases.SUBFOLDER}/{name}.jpg": data}
     return [write(folder / path, content) for path, content in contents.items()]
 

@@ -22,12 +22,13 @@ from kukuri_sidecar.errors import DiskFull, LimitReached, Refused
 from kukuri_sidecar.node.config.file import ConfigFile
 from kukuri_sidecar.node.peers.side_dials import SideDials
 from kukuri_sidecar.node.topics.settings import JoinRequest
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs import store as store_module
 from kukuri_sidecar.rooms.blobs import web_mark
 from kukuri_sidecar.rooms.blobs.constants import DAY_MS, KEPT_DAYS
 from kukuri_sidecar.rooms.blobs.directory import Directory
 from kukuri_sidecar.rooms.blobs.files import require_space
-from kukuri_sidecar.rooms.blobs.records import EVERYBODY, MAX_PATHS, Held, HostFile, Use
+from kukuri_sidecar.rooms.blobs.records import EVERYBODY, MAX_PATHS, Held, HostFile, Pin, Use
 from kukuri_sidecar.rooms.blobs.store import Store
 from kukuri_sidecar.rooms.blobs.streams import Channel
 from kukuri_sidecar.rooms.blobs.wanted import Wanted
@@ -100,9 +101,9 @@ async def test_a_cache_is_outside_the_limits_and_silent(world, monkeypatch):
     assert not [event for event in world.events if "Blob" in type(event).__name__]
     with pytest.raises(LimitReached):
         await world.get(ROOM)
-    assert await world.transfers.remove_cache(HASH, ROOM)
+    assert await world.transfers.unpin(HASH, ROOM, PinKind.CACHED)
     assert ([*world.store.in_topic(ROOM)], path.read_bytes()) == ([], DATA)
-    assert await world.transfers.remove_cache(HASH, OTHER_ROOM)
+    assert await world.transfers.unpin(HASH, OTHER_ROOM, PinKind.CACHED)
     assert not path.exists()
 
 
@@ -114,7 +115,7 @@ async def test_what_the_host_has_asked_for_is_no_cache_any_more(world, tmp_path,
     else:
         assert (await world.get(ROOM, None if by == "get" else tmp_path / "a")).received_bytes == 0
     await world.get(ROOM, is_cache=True)
-    await world.transfers.remove_cache(HASH, ROOM)
+    await world.transfers.unpin(HASH, ROOM, PinKind.CACHED)
     reopened = Store(tmp_path / "profile" / "blobs", lambda: 0)
     reopened.load()
     assert reopened.has_data(HASH)
@@ -236,7 +237,7 @@ async def test_a_copy_needs_no_links_and_never_fails_the_call(world, monkeypatch
 
 async def trashed(world):
     await world.get(ROOM)
-    await world.transfers.set_trash(ROOM, {HASH}, is_cache=False)
+    world.store.set_trash(HASH, ROOM.hex(), PinKind.HOSTS, True)
     world.store.is_left = ROOM.hex().__eq__
 
 
@@ -252,7 +253,7 @@ async def test_the_trash_of_a_room_that_was_left_lasts_its_days(world, over, ste
 
 async def test_the_trash_of_a_room_that_is_not_left_is_for_that_room_to_free(world):
     await world.get(ROOM)
-    await world.transfers.set_trash(ROOM, {HASH}, is_cache=False)
+    world.store.set_trash(HASH, ROOM.hex(), PinKind.HOSTS, True)
     with pytest.raises(LimitReached):
         await world.transfers.add(bytes(20_000), None, None)
 
@@ -279,8 +280,10 @@ def test_a_blob_remembers_its_latest_files(count):
 
 
 def test_leaving_a_private_topic_never_makes_its_blob_public():
-    held = Held(1, 0, None, ("private",), ("private",)).with_use(Use("a public topic", "private"))
-    assert held.without("private", only_cache=False).audiences == ("private",)
+    held = Held(1, 0, None, ("private",), (Pin("private", PinKind.FETCHED),)).with_use(
+        Use("a public topic", "private")
+    )
+    assert held.without(lambda pin: pin.is_in("private")).audiences == ("private",)
 
 
 @pytest.mark.parametrize("count", [2, 3, 4])

@@ -56,7 +56,7 @@ async def waiting(node, holder, *, by_ticket=True, timeout_s=30.0):
     )
     getting = Getting(thread, node.peers, node.topics, lambda _: None, None)
     async with anyio.create_task_group() as tasks:
-        tasks.start_soon(getting.get, wanted, Use(None, EVERYBODY, False), None)
+        tasks.start_soon(getting.get, wanted, Use(None, EVERYBODY), None)
         yield
         tasks.cancel_scope.cancel()
 

@@ -30,7 +30,7 @@ async def test_news_just_before_the_deletion_saves_a_file(town, news):
     run, is_due, may_run = thread.run, Event(), Event()
 
     async def run_late(action, *arguments):
-        if getattr(action, "func", None) == thread.store.release:
+        if action == thread.store.release:
             is_due.set()
             await may_run.wait()
         return await run(action, *arguments)

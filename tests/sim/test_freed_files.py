@@ -21,7 +21,7 @@ async def test_a_retracted_picture_leaves_every_member_who_has_asked_for_that(to
         topic = await create(ada)
         await join(ada, topic_id=topic, free_files=True)
         await bring(ada, topic, ben, free_files=True)
-        await bring(ada, topic, cy)
+        await bring(ada, topic, cy, free_files=False)
         file = await share(ada, topic, picture())
         for host in (ben, cy):
             await host.wait("topic.message", message_id=file["message_id"])

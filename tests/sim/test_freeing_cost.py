@@ -1,4 +1,4 @@
-"""Freeing files costs nothing in the rooms that a change does not concern."""
+"""Following files costs nothing in the rooms that a change does not concern."""
 
 from asyncio import sleep
 
@@ -11,7 +11,7 @@ from e2e.kept_files import naming
 from kits import freed_files
 from kits.scripted_caller import add, private_room
 from kukuri_sidecar.rooms.room_files.mentions import Mentions
-from kukuri_sidecar.rooms.room_files.tracker import Tracker
+from kukuri_sidecar.rooms.room_files.references import References
 from sim.family import send, start
 from sim.town.host import node
 from sim.town.town import in_town
@@ -19,9 +19,11 @@ from sim.town.town import in_town
 
 def watch(monkeypatch):
     """Return the sets of the rooms that are looked at from now on, and of those whose rows are queried."""
-    seen, queried, cursors, run = set(), set(), Tracker.cursors, Mentions.run
-    monkeypatch.setattr(Tracker, "cursors", lambda self: seen.add(self.topic.topic_id.hex()) or cursors(self))
-    monkeypatch.setattr(Mentions, "run", lambda self, *a: queried.add(self._room[:32].hex()) or run(self, *a))
+    seen, queried, cursors, run = set(), set(), References.cursors, Mentions.run
+    monkeypatch.setattr(
+        References, "cursors", lambda self: seen.add(self.topic.topic_id.hex()) or cursors(self)
+    )
+    monkeypatch.setattr(Mentions, "run", lambda self, *a: queried.add(self.room[:32].hex()) or run(self, *a))
     return seen, queried
 
 
@@ -69,7 +71,7 @@ async def test_a_retracted_file_wakes_only_the_room_that_has_kept_it(town, monke
 @pytest.mark.parametrize("news", ["a write", "a deletion"])
 @in_town
 async def test_a_state_is_read_again_after_a_restart_only_when_that_matters(town, monkeypatch, news):
-    disk, read, of_write = town.new_folder(), [], Tracker.of_write
+    disk, read, of_write = town.new_folder(), [], References.of_write
     async with node(town, data_dir=disk) as ada:
         topic = await join(ada, **freed_files.ROOM)
         other = await join(ada, **freed_files.ROOM | {"topic": "other"})
@@ -77,7 +79,9 @@ async def test_a_state_is_read_again_after_a_restart_only_when_that_matters(town
         await put(ada, topic, logo=naming(await add_to(ada, topic, b"logo")))
         await put(ada, topic, title=b"text")
         await sleep(5)
-    monkeypatch.setattr(Tracker, "of_write", lambda self, at, one: read.append(at) or of_write(self, at, one))
+    monkeypatch.setattr(
+        References, "of_write", lambda self, at, one: read.append(at) or of_write(self, at, one)
+    )
     async with node(town, data_dir=disk) as ada:
         await join(ada, **freed_files.ROOM)
         await join(ada, **freed_files.ROOM | {"topic": "other"})

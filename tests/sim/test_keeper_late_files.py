@@ -7,8 +7,8 @@ import pytest
 from e2e.groups import bring, create
 from e2e.kept_files import PICTURE, fetch, kept, share
 from kukuri_sidecar.node.storage.names import all_names
-from kukuri_sidecar.rooms.room_files.collector import Collector
 from kukuri_sidecar.rooms.room_files.constants import INDEX_FILE, SEALED_FOLDER
+from kukuri_sidecar.rooms.room_files.fetcher import Fetcher
 from kukuri_sidecar.rooms.room_files.room import Room
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
@@ -47,7 +47,7 @@ def starts(monkeypatch, laptop):
         monkeypatch.setattr(owner, name, noted)
 
     note(Room, "_follow")
-    note(Collector, "run")
+    note(Fetcher, "run")
     return names
 
 
@@ -80,7 +80,7 @@ async def test_a_first_file_long_after_the_start_is_fetched_kept_and_freed(town,
     assert started == ["Room"]
     photo = await share(ben, topic, PHOTO)
     assert await kept(ben, topic, photo) == "kept"
-    assert started == ["Room", "Collector"]
+    assert started == ["Room", "Fetcher"]
     for laptop in (ben.laptop, box):
         await laptop.quit()
     await serve(box, enrol=True)

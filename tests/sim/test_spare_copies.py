@@ -10,6 +10,7 @@ from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.rooms.room_files import spares
 from kukuri_sidecar.rooms.room_files.constants import INDEX_FILE
 from kukuri_sidecar.rooms.room_files.mentions import Mentions
+from kukuri_sidecar.rooms.room_files.trash import DUE_S, GRACE_S
 from sim.family import founder, start
 from sim.leavers import restart
 from sim.safe_files import (
@@ -46,6 +47,7 @@ async def pass_days(town, device, days):
     for _ in range(days):
         town.skip_days(1)
         await restart(device)  # It looks at its trash at each start, and then hourly.
+        await sleep(GRACE_S + DUE_S)
 
 
 @in_town

@@ -9,8 +9,9 @@ import pytest
 from kits.handover_kit import Questions, hold, node_of, pair, room_of_two, topic_of
 from kits.named_rows import table
 from kukuri_sidecar.errors import BlobCorrupt, DiskFull, TransferStalled
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.room_files import spares
-from kukuri_sidecar.rooms.room_files.freeing import Freeing
+from kukuri_sidecar.rooms.room_files.following import Following
 from kukuri_sidecar.rooms.room_files.handover import RoomHandover
 from kukuri_sidecar.rooms.room_files.space import Space
 from sim.safe_files import add, limit, opens, share, spare_bytes
@@ -74,7 +75,7 @@ async def test_no_copy_is_fetched_for_a_hidden_person_or_before_the_room_is_read
     ada, ben = await pair(town)
     (file,) = await shared(ben, 1)
     with monkeypatch.context() as patch:
-        patch.setattr(Freeing, "catch_up", lambda *_: sleep(0, False))
+        patch.setattr(Following, "catch_up", lambda *_: sleep(0, False))
         assert await hold(ada, ben, file, fetch=True) == "unknown"
     monkeypatch.setattr(type(topic_of(ada).access), "hidden", frozenset([bytes.fromhex(ben.who)]))
     assert await hold(ada, ben, file, fetch=True) == "dropped"
@@ -128,7 +129,7 @@ async def test_no_receipt_is_given_once_a_leave_has_begun(town, monkeypatch):
             patch.setattr(owner, step, begin_leave)
             status = await hold(ben, ada, file, fetch=fetch)
         held = store.record(bytes.fromhex(file["hash"]))
-        return status, bool(held and held.spare_in)
+        return status, bool(held and held.has(None, PinKind.SPARE))
 
     assert await answer(files[0], spares.Spares, "_reserve", fetch=True) == ("dropped", False)
     assert await answer(files[1], spares.Spares, "_keep") == ("dropped", False)

@@ -10,9 +10,9 @@ from kits.handover_kit import Questions, handover_of, hold, inside, node_of, pai
 from kits.named_rows import table
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.rooms.room_files import handover
-from kukuri_sidecar.rooms.room_files.freeing import Freeing
+from kukuri_sidecar.rooms.room_files.constants import RETRY_S
+from kukuri_sidecar.rooms.room_files.following import Following
 from kukuri_sidecar.rooms.room_files.mentions import Mentions
-from kukuri_sidecar.rooms.room_files.room import RETRY_S
 from kukuri_sidecar.rooms.room_files.unjoined import Stores
 from kukuri_sidecar.wire.room_files import Status
 from sim.family import founder
@@ -253,7 +253,7 @@ async def test_while_a_room_cannot_be_read_any_file_added_there_may_be_named(tow
     other = await ada.laptop.join(topic="other", **town.new_room())
     await ada.laptop.call("blob.add", topic_id=other, data_b64="AAAA")
     assert await is_sent(ada)
-    monkeypatch.setattr(Freeing, "catch_up", lambda *_: sleep(0, False))
+    monkeypatch.setattr(Following, "catch_up", lambda *_: sleep(0, False))
     assert [await is_sent(one, 0) for one in (ada, ben)] == [False, True]
     assert not await may_leave(ada)
     await ben.call("blob.clear")

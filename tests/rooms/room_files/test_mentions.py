@@ -25,7 +25,7 @@ def value(anchor, time_ms, *hashes):
 
 async def spare_after(mentions, *news):
     assert await mentions.run(mentions.note, news, START, START)
-    return [one.hash for one in await mentions.run(mentions.freeable, False, False)]
+    return await mentions.run(mentions.ended)
 
 
 async def test_neither_an_older_value_nor_a_trimmed_index_ends_a_mention(index, monkeypatch):

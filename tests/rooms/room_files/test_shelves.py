@@ -9,7 +9,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import FileError
-from kukuri_sidecar.rooms.room_files.collector import remove
+from kukuri_sidecar.rooms.room_files.fetcher import remove
 from kukuri_sidecar.rooms.room_files.shelves import SealedShelf
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.room_files import SEALED_NAME_BYTES

@@ -16,6 +16,7 @@ from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_file import connect_read_only
 from kukuri_sidecar.node.storage.sqlite_library import sqlite3
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs.blobs import FOLDER
 from kukuri_sidecar.rooms.blobs.store import Store
 from kukuri_sidecar.rooms.groups.names import log_name
@@ -98,7 +99,7 @@ def delete(folder: Path, topic_id: TopicId, storage_key: bytes | None = None) ->
         store.load()
         begun = [BlobHash.from_hex(one.hash) for one in store.unfinished.values()]
         for blob_hash in [*store.in_topic(topic_id), *store.folders.held, *begun]:
-            store.remove(blob_hash, topic_id.hex(), only_cache=True)
+            store.remove(blob_hash, topic_id.hex(), PinKind.CACHED)
         memory.save_traces([one for one in memory.traces() if one.topic_id != topic_id.hex()])
         if (folder / INDEX_FILE).exists():
             Index(Disk(profile), wall_ms).erase_offline(topic_id)

@@ -11,6 +11,7 @@ from kukuri_sidecar.errors import DecodeError, SidecarError
 from kukuri_sidecar.notes import Note
 from kukuri_sidecar.proto.group.account.status import Room
 from kukuri_sidecar.proto.history.state_exchange import StateExchange
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.account.driver import NodeDriver
 from kukuri_sidecar.rooms.account.inventory import Inventory
 from kukuri_sidecar.rooms.replication.local_copy import LocalCopy
@@ -107,7 +108,7 @@ class Completeness:
             blob_hash, is_folder = BlobHash(name[:ID_BYTES]), name[ID_BYTES]
             # Of a folder that has come only in part, the list is held as a single blob.
             is_part = is_folder and blob_hash not in store.folders.held
-            is_spare = (held := store.record(blob_hash)) and room.hex() in held.spare_in
+            is_spare = (held := store.record(blob_hash)) and held.has(room.hex(), PinKind.SPARE)
             if is_part or not (is_spare or room.hex() in store.topics_of(blob_hash)):
                 return False
         return True

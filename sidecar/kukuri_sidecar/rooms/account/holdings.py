@@ -9,6 +9,7 @@ from functools import partial
 from anyio import from_thread
 
 from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs.files import Source
 from kukuri_sidecar.rooms.blobs.records import EVERYBODY
 from kukuri_sidecar.rooms.blobs.store import Store
@@ -34,7 +35,12 @@ def holdings(store: Store, topic: str, names: Sequence[bytes]) -> dict[bytes, Ho
             found[name] = Holding.UNREADABLE if lost else Holding.READABLE
             found.update(dict.fromkeys(lost, Holding.UNREADABLE))
         held = store.record(blob_hash)
-        if found[name] is Holding.READABLE and held and topic in held.spare_in and topic not in held.topics:
+        if (
+            found[name] is Holding.READABLE
+            and held
+            and held.has(topic, PinKind.SPARE)
+            and not held.has(topic, PinKind.HOSTS)
+        ):
             found[name] = Holding.SPARE
     return found
 

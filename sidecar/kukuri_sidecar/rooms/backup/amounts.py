@@ -12,7 +12,7 @@ import msgspec
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage
 from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.rooms.blobs.folders.folder import Record
-from kukuri_sidecar.rooms.blobs.records import Held
+from kukuri_sidecar.rooms.blobs.records import Stored
 from kukuri_sidecar.rooms.history import ledger
 
 MARK_CHARS = 8  # A topic goes by so many digits of its id.
@@ -66,7 +66,7 @@ class Tally:
         elif found[2] in ("json", "folder") and (count := self._unclaimed.pop(found[1], 0)):
             with suppress(msgspec.MsgspecError, ValueError, RecursionError):
                 if found[2] == "json":
-                    held = msgspec.json.decode(read(), type=Held)
+                    held = msgspec.json.decode(read(), type=Stored)
                 else:
                     held = msgspec.msgpack.decode(read(), type=Record).uses
-                self._amounts[held.upgraded().all_topics[0][:MARK_CHARS]].files += count
+                self._amounts[held.held().pins[0].topic[:MARK_CHARS]].files += count

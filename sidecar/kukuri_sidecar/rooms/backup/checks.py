@@ -35,7 +35,7 @@ from kukuri_sidecar.rooms.backup.databases import open_copy, reading
 from kukuri_sidecar.rooms.backup.encryption import PIECE_BYTES
 from kukuri_sidecar.rooms.backup.trees import is_tree_of
 from kukuri_sidecar.rooms.blobs.folders.folder import RECORD_SUFFIX, Folder, Record, tree_starts
-from kukuri_sidecar.rooms.blobs.records import Held
+from kukuri_sidecar.rooms.blobs.records import Stored
 from kukuri_sidecar.rooms.groups.log_file import is_intact
 from kukuri_sidecar.rooms.history import ledger
 from kukuri_sidecar.rooms.persistence.memory import FILE_TYPES
@@ -183,7 +183,7 @@ class Findings:
 
     def _blob(self, record: Path) -> bool:
         try:
-            held = msgspec.json.decode(record.read_bytes(), type=Held)
+            held = msgspec.json.decode(record.read_bytes(), type=Stored)
         except msgspec.ValidationError:  # An application may keep its own JSON in this folder.
             return True
         blob_hash = bytes.fromhex(record.stem)

@@ -12,9 +12,10 @@ from pathlib import Path
 import msgspec
 
 from kukuri_sidecar.notes import Note
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs.folders.folder import RECORD_SUFFIX, Record
 from kukuri_sidecar.rooms.blobs.long_paths import LONG_CHARS, extended
-from kukuri_sidecar.rooms.blobs.records import Held
+from kukuri_sidecar.rooms.blobs.records import Stored
 from kukuri_sidecar.wire.collection import refusal
 
 _ID = "[0-9a-f]{64}"
@@ -96,18 +97,18 @@ def stored_files(folder: Path, unreadable: dict[str, str]) -> Iterator[str]:
         if is_ours and not isinstance(error, FileNotFoundError | NotADirectoryError):
             unreadable[name] = _reason(error)
 
-    spares = set(_spare_copies(folder))
+    left_out = set(_left_out(folder))
     for store in _STORES:
         for parent, _, files in os.walk(folder / store, topdown=False, onerror=note):
             for file in sorted(files, key=lambda one: one.endswith((".json", ".folder"))):
                 if (
                     is_allowed(name := Path(parent, file).relative_to(folder).as_posix())
-                    and name.partition(".")[0] not in spares
+                    and name.partition(".")[0] not in left_out
                 ):
                     yield name
 
 
-def _spare_copies(folder: Path) -> Iterator[str]:
+def _left_out(folder: Path) -> Iterator[str]:
     """Yield the names up to the suffix. Whoever reads the records next reports those that are damaged."""
     for home, suffix in (("blobs", ".json"), ("blobs/folders-1", RECORD_SUFFIX)):
         with suppress(OSError):
@@ -116,15 +117,18 @@ def _spare_copies(folder: Path) -> Iterator[str]:
                     if (
                         name.endswith(suffix)
                         and is_allowed(f"{home}/{name}")
-                        and _is_spare(folder / home / name)
+                        and _is_left_out(folder / home / name)
                     ):
                         yield f"{home}/{name.removesuffix(suffix)}"
 
 
-def _is_spare(record: Path) -> bool:
+def _is_left_out(record: Path) -> bool:
+    """Return whether a blob is only a spare copy or in the trash."""
     if record.suffix == RECORD_SUFFIX:
-        return msgspec.msgpack.decode(record.read_bytes(), type=Record).uses.without_spares() is None
-    return msgspec.json.decode(record.read_bytes(), type=Held).without_spares() is None
+        stored = msgspec.msgpack.decode(record.read_bytes(), type=Record).uses
+    else:
+        stored = msgspec.json.decode(record.read_bytes(), type=Stored)
+    return all(pin.kind is PinKind.SPARE or pin.is_trashed for pin in stored.held().pins)
 
 
 def is_allowed(name: str) -> bool:

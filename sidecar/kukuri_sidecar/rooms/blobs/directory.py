@@ -9,11 +9,9 @@ import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from functools import lru_cache
 from pathlib import Path
 
 import msgspec
-from msgspec.structs import replace
 
 from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, FILE_MODE, backup_path, with_retries
 from kukuri_sidecar.rooms.blobs import aliases
@@ -25,7 +23,7 @@ from kukuri_sidecar.rooms.blobs.ownership import (
     fits_its_name,
     is_plain,
 )
-from kukuri_sidecar.rooms.blobs.records import Held, Unfinished
+from kukuri_sidecar.rooms.blobs.records import Held, Stored, Unfinished
 from kukuri_sidecar.wire.bao import GROUP_BYTES
 from kukuri_sidecar.wire.ids import BlobHash
 
@@ -35,7 +33,7 @@ FOLDERS = "folders-1"
 _DATA_NAME_CHARS = 70  # of `/<hash>.data`
 _HEX_CHARS = 64
 _READ_BYTES = 4_096
-_TOPIC_FIELDS = ("audiences", "topics", "cached_in", "added_in", "spare_in")
+
 
 _log = logging.getLogger(__name__)
 
@@ -53,15 +51,14 @@ class Directory:
         # A Path for each of thousands of files would cost more than reading them.
         names = (one.name for one in _entries(self._folder) if one.name.endswith(".json") and _is_file(one))
         hashes = (BlobHash(bytes.fromhex(name[:_HEX_CHARS])) for name in names if BLOB_NAME.fullmatch(name))
-        folder, shared = f"{self._folder}{os.sep}", lru_cache(None)(lambda ids: ids)
+        folder = f"{self._folder}{os.sep}"
         for blob_hash in sorted(hashes):
             try:
-                held = _read_held(f"{folder}{blob_hash.hex()}.json").upgraded()
+                held = _read_held(f"{folder}{blob_hash.hex()}.json")
             except (OSError, msgspec.DecodeError) as exc:
                 _ignore(exc)
                 continue
-            # The files of a room share one copy of its id.
-            yield blob_hash, replace(held, **{field: shared(getattr(held, field)) for field in _TOPIC_FIELDS})
+            yield blob_hash, held
 
     def read_partials(self) -> dict[str, Unfinished]:
         """Return the records of partial files by their path."""
@@ -292,7 +289,7 @@ def _read_held(path: str) -> Held:
             data += more
     finally:
         os.close(file)
-    return msgspec.json.decode(data, type=Held)
+    return msgspec.json.decode(data, type=Stored).held()
 
 
 def _read_partials(file: Path) -> dict[str, Unfinished]:

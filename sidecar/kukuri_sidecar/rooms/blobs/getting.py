@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
@@ -21,6 +21,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs.channels import Channels
 from kukuri_sidecar.rooms.blobs.constants import MAX_DOWNLOADS
 from kukuri_sidecar.rooms.blobs.download import Download, Windows
@@ -142,14 +143,14 @@ class Getting:
                 call.searching.cancel()
 
     def cancel(
-        self, blob_hash: BlobHash | None, topic: str | None, only: Callable[[Use], bool] = lambda _use: True
+        self, blob_hash: BlobHash | None, topic: str | None, kinds: PinKind = PinKind.ANY
     ) -> Sequence[BlobHash]:
         """End the calls for a blob in a topic, where None stands for any; return their blobs."""
         calls = [
             call
             for one in ([blob_hash] if blob_hash else self._calls)
             for call in self._calls.get(one, ())
-            if topic in (None, call.use.topic) and only(call.use)
+            if call.use.pin.is_in(topic, kinds)
         ]
         for call in calls:
             call.scope.cancel()
@@ -381,7 +382,7 @@ class Getting:
             return False  # It was removed meanwhile.
         if before and use.audience == EVERYBODY and EVERYBODY not in before.audiences:
             use = Use(
-                use.topic, before.audiences[0], use.is_cache
+                use.topic, before.audiences[0], use.kind
             )  # Only `blob.add` makes a private blob public.
         tree = download.tree_path if download else None
         if wanted.target:

@@ -58,7 +58,6 @@ async def _was_asked(files: RoomFiles, topic_id: TopicId) -> bool:
 class _Look(Scanner):
     """Also notes the private messages of others, as only their senders tell a keeper of their files."""
 
-    reads_received = True
     has_private = False
 
     @property

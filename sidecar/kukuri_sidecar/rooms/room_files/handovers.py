@@ -1,4 +1,4 @@
-"""Runs the handover and the sweeper of each room that has files, and answers requests to hold one."""
+"""Runs the handover of each room that has files, and answers requests to hold one."""
 
 from __future__ import annotations
 
@@ -11,12 +11,11 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.file_handover import REFUSALS, REFUSALS_PER_S
 from kukuri_sidecar.rooms.room_files import stakes
-from kukuri_sidecar.rooms.room_files.freeing import CATCH_UP_S, Freeing
+from kukuri_sidecar.rooms.room_files.following import CATCH_UP_S, Following
 from kukuri_sidecar.rooms.room_files.handover import RoomHandover, Shared
+from kukuri_sidecar.rooms.room_files.references import References
 from kukuri_sidecar.rooms.room_files.shelves import Site
-from kukuri_sidecar.rooms.room_files.spare_sweeper import SpareSweeper
 from kukuri_sidecar.rooms.room_files.spares import Spares
-from kukuri_sidecar.rooms.room_files.tracker import Tracker
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
 from kukuri_sidecar.wire.room_files import NAME_BYTES, Hold, Sealing, Status
 
@@ -24,23 +23,21 @@ from kukuri_sidecar.wire.room_files import NAME_BYTES, Hold, Sealing, Status
 class Followed(NamedTuple):
     """The work in one room, which goes on while it is paused."""
 
-    room: Tracker
+    room: References
     handover: RoomHandover
-    sweeper: SpareSweeper
     scope: anyio.CancelScope
 
 
 class Handovers:
     """A room without files costs nothing here. The store must be loaded."""
 
-    def __init__(self, site: Site, freeing: Freeing, tasks: TaskGroup) -> None:
+    def __init__(self, site: Site, following: Following, tasks: TaskGroup) -> None:
         self.rooms: dict[TopicId, Followed] = {}
-        self._site, self._freeing, self._tasks = site, freeing, tasks
+        self._site, self._following, self._tasks = site, following, tasks
         self._store = site.blobs.transfers.store
         self._shared = Shared(tasks, TokenBucket(REFUSALS_PER_S, REFUSALS), anyio.Lock())
         self._spares = Spares(site, tasks)
         site.blobs.transfers.uploads.on_served.connect(self._served)
-        site.blobs.on_available.connect(self._obtained)
 
     def of(self, topic: Topic) -> RoomHandover | None:
         """Return a topic's handover, which begins now if need be; None if there is nothing to hand over."""
@@ -52,7 +49,6 @@ class Handovers:
         """Try again what has had to wait, as a topic has a new neighbour or new settings."""
         if followed := self.rooms.get(topic_id):
             followed.handover.stir()
-            followed.sweeper.look_at()
 
     def release(self, topic_id: TopicId) -> None:
         """End the work in a topic."""
@@ -77,7 +73,9 @@ class Handovers:
     async def _is_named_for(self, topic: Topic, peer: EndpointId, blob_hash: BlobHash) -> bool:
         """Any other answer about a private file would show a third member that we have received it."""
         followed = self._follow(topic)
-        if not (followed and await self._freeing.catch_up(followed.room, anyio.current_time() + CATCH_UP_S)):
+        if not (
+            followed and await self._following.catch_up(followed.room, anyio.current_time() + CATCH_UP_S)
+        ):
             return False
         room = followed.room
         if (named := (await room.mentions.run(room.mentions.look, [blob_hash])).get(blob_hash)) is None:
@@ -87,10 +85,9 @@ class Handovers:
 
     def _follow(self, topic: Topic) -> Followed | None:
         may_begin = not (topic.topic_id in self.rooms or topic.settings.account or topic.is_left)
-        if may_begin and (room := self._freeing.follow(topic)):
-            handover = RoomHandover(self._site, self._freeing, room, self._shared)
-            sweeper = SpareSweeper(self._site, self._freeing, room)
-            self.rooms[topic.topic_id] = Followed(room, handover, sweeper, anyio.CancelScope())
+        if may_begin and (room := self._following.follow(topic)):
+            handover = RoomHandover(self._site, self._following, room, self._shared)
+            self.rooms[topic.topic_id] = Followed(room, handover, anyio.CancelScope())
             self._tasks.start_soon(_run, self.rooms[topic.topic_id])
         return self.rooms.get(topic.topic_id)
 
@@ -98,14 +95,7 @@ class Handovers:
         for followed in self.rooms.values():
             followed.handover.served(blob_hash, peer)
 
-    def _obtained(self, topic_id: TopicId, blob_hash: BlobHash) -> None:
-        """Its message may have been retracted during the download."""
-        if followed := self.rooms.get(topic_id):
-            followed.sweeper.look_at([blob_hash])
-
 
 async def _run(followed: Followed) -> None:
     with followed.scope:
-        async with anyio.create_task_group() as tasks:
-            tasks.start_soon(followed.sweeper.run)
-            await followed.handover.run()
+        await followed.handover.run()

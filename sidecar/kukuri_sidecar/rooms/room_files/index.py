@@ -21,14 +21,23 @@ from kukuri_sidecar.node.storage.names import all_names
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage
 from kukuri_sidecar.node.storage.sqlite_file import ERRORS, SqliteFile
 from kukuri_sidecar.node.storage.sqlite_library import sqlite3
+from kukuri_sidecar.proto.pins import Cause, Facts, Fate, PinKind, fate_of
 from kukuri_sidecar.rooms.room_files.constants import INDEX_FILE
 from kukuri_sidecar.rooms.room_files.parts import prefix_of, split
 from kukuri_sidecar.rooms.room_files.scanner import Cursors, Found
 from kukuri_sidecar.rooms.room_files.space import UNLIMITED, Space
 from kukuri_sidecar.rooms.room_files.trash import TABLE, Trash
 from kukuri_sidecar.wire.history import time_of
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from kukuri_sidecar.wire.room_files import ENTRY, MAX_NAMES, MAX_REFERENCES, MESSAGE, NAME_BYTES, Status
+from kukuri_sidecar.wire.ids import BlobHash, EndpointId, TopicId
+from kukuri_sidecar.wire.room_files import (
+    ENTRY,
+    MAX_NAMES,
+    MAX_REFERENCES,
+    MESSAGE,
+    NAME_BYTES,
+    Status,
+    name_of,
+)
 
 MAX_FILES = 20_000  # Each file takes at least this fraction of a quota, which bounds their number.
 MAX_ANCHORS = 50_000  # of one topic; beyond this the oldest go, and their files stay until space is needed
@@ -181,7 +190,7 @@ class Index:
         # A keeper is to hear of a file's new place before it hears that the old one has gone.
         for whole in sorted(news, key=lambda one: one.anchor[:1] == ENTRY and not one.tickets):
             for one in self._with_parts(topic, whole, key):
-                loose |= dict.fromkeys(self._replace(topic, one), one.kind == "retracted")
+                loose |= dict.fromkeys(self._replace(topic, one), _is_deleted(one))
         loose |= dict.fromkeys(self._trim(topic) if any(one.tickets for one in news) else (), False)
         for cursor in cursors.items():
             self._sql("REPLACE INTO cursors VALUES (?, ?, ?)", topic, *cursor)
@@ -304,6 +313,13 @@ class Index:
         for one in gone:
             self._delete(*one)
         return gone
+
+    def give_up(self, topic: TopicId, blob_hash: BlobHash) -> None:
+        """Put a held file into the trash whose messages have expired."""
+        for name in (name_of(blob_hash, is_collection=one) for one in (False, True)):
+            if self.status(topic, name) is Status.HELD:
+                self._sql("DELETE FROM refs WHERE topic = ? AND name = ?", topic, name)
+                self.trash.put(topic, name)
 
     def empty_trash(self, topic: TopicId | None) -> Gone:
         """Forget the files in the trash of a topic or of all."""
@@ -616,6 +632,12 @@ def wanted_files(sql: sqlite3.Connection) -> dict[TopicId, int]:
     """Return how many files each topic still wants, leaving out those that want none."""
     rows = sql.execute(f"SELECT topic, count(*) FROM files WHERE {_IS_MISSING} GROUP BY 1")
     return {TopicId(topic): count for topic, count in rows}
+
+
+def _is_deleted(one: Found) -> bool:
+    """Return whether the files that lose this reference have no time in the trash."""
+    causes = {"retracted": Cause.RETRACTED_BY_AUTHOR, "moderated": Cause.RETRACTED_BY_ADMIN}
+    return fate_of(Facts(PinKind.KEPT, causes.get(one.kind, Cause.REPLACED))) is Fate.DELETE
 
 
 def _scope(quota: Quota) -> str:

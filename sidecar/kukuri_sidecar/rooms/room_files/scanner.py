@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 from zlib import crc32
 
@@ -26,7 +26,9 @@ from kukuri_sidecar.wire.state import IS_OWNED, Write, open_item
 _HISTORY = b"M"
 _MARK, _WAS_FULL, _WAS_FETCHING = b"P", b"F", b"C"
 _LOCKED_WITH = b"L"  # One more than the secrets that we had when a row would not open; otherwise 0.
-_SKIPPED_WITH = b"H"  # Stands for the persons who were hidden when we skipped a personal key; otherwise 0.
+_SKIPPED_WITH = (
+    b"H"  # Stands for the persons who were hidden when a mirror skipped a personal key; otherwise 0.
+)
 
 Cursors = dict[bytes, int]
 """What a scanner needs to go on in the next run. Each key is one byte."""
@@ -46,15 +48,41 @@ class Found(NamedTuple):
     arrival: int = 0
     private: frozenset[bytes] = frozenset()  # the names of private files
     payload: bytes = b""
+    is_hidden: bool = False  # Hiding can be undone, so it stops only the fetching of files, and loses none.
+    is_received: bool = False  # It is another person's private message.
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether a mirror may fetch its files, and a keeper hear of them, which would show a receiver."""
+        return not (self.is_hidden or self.is_received)
+
+
+def rewound(cursors: Cursors) -> Cursors:
+    """Return cursors from which a scanner reads both stores again."""
+    return cursors | dict.fromkeys((_HISTORY, ENTRY, _MARK, _LOCKED_WITH), 0)
+
+
+def earliest(saved: Sequence[Cursors]) -> Cursors:
+    """Return cursors from which a scanner yields all that any of these has not passed, with all doubts."""
+    message = min(one.get(_HISTORY, 0) if one.get(_HISTORY) == one.get(MESSAGE) else 0 for one in saved)
+    entry = min(one.get(ENTRY, 0) for one in saved)
+    marks = {one.get(_MARK, 0) for one in saved if one.get(ENTRY, 0) == entry}
+    cursors = {
+        MESSAGE: message,
+        _HISTORY: message,
+        ENTRY: entry,
+        _MARK: marks.pop() if len(marks) == 1 else 0,
+    }
+    for key in (_WAS_FULL, _WAS_FETCHING):
+        cursors[key] = max(one.get(key, 0) for one in saved)
+    for key in (_LOCKED_WITH, _SKIPPED_WITH):
+        values = {one.get(key, 0) for one in saved} - {0}
+        cursors[key] = max(values, default=0) if len(values) < 2 else -1  # That fits nothing, so we go back.
+    return cursors
 
 
 class Scanner:
     """Serves members, mirrors and keepers. Save ``cursors()`` together with what ``read`` has returned."""
-
-    # A device that mirrored the files of a private message, or named them to a keeper, would show that it is
-    # the receiver.
-    reads_received = False
-    reads_hidden = True  # Hiding can be undone, so it stops only the fetching of files, and loses none.
 
     def __init__(self, topic: Topic) -> None:
         self.topic = topic
@@ -147,7 +175,7 @@ class Scanner:
 
     def rewind(self) -> None:
         """Read both stores again."""
-        self.resume(self.cursors() | dict.fromkeys((_HISTORY, ENTRY, _MARK, _LOCKED_WITH), 0))
+        self.resume(rewound(self.cursors()))
 
     def read(self) -> list[Found]:
         """Take a step in each store."""
@@ -175,10 +203,13 @@ class Scanner:
                 yield Found(*head, {}, "sealed", row.arrival)
         elif access.is_locked(envelope):
             self._note_locked()
-        elif access.hides(envelope) and not self.reads_hidden:
-            return
         elif tickets := tickets_in(payload := self._payload(envelope)):
-            yield Found(*head, tickets, "read", row.arrival, private_names_in(payload), payload)
+            own = access.person_of(self.topic.context.secret.endpoint_id)
+            yield Found(
+                *(*head, tickets, "read", row.arrival, private_names_in(payload), payload),
+                is_hidden=access.hides(envelope),
+                is_received=access.is_private(envelope) and envelope.person != own,
+            )
 
     def of_write(self, arrival: int, write: Write) -> Iterator[Found]:
         """Yield the files of each entry that a write sets or deletes."""
@@ -188,18 +219,19 @@ class Scanner:
             return
         if access.name != "keeper" and access.is_locked(envelope):
             self._note_locked()
-        skips_personal = not self.reads_hidden and access.hides(envelope)
+        hides_personal = access.hides(envelope)
         for item in write.items:
-            if skips_personal and item.has_value and item.head[0] & IS_OWNED:
+            if is_hidden := bool(hides_personal and item.has_value and item.head[0] & IS_OWNED):
                 self._cursors[_SKIPPED_WITH] = self._cursors.get(_SKIPPED_WITH) or self._hiding_mark
-                continue
             opened = open_item(access, envelope, item) if item.body and item.has_value else None
             if opened or not item.has_value:
                 value, head = (
                     opened[1] if opened else b"",
                     (ENTRY + item.slot, write.position, envelope.author),
                 )
-                yield Found(*head, tickets_in(value), "read", arrival, private_names_in(value), value)
+                yield Found(
+                    *head, tickets_in(value), "read", arrival, private_names_in(value), value, is_hidden
+                )
 
     def _has_caught_up(self, copy: TopicHistory | Replica) -> bool:
         """Catching up also ends when a neighbour falls silent, which settles nothing."""
@@ -211,9 +243,7 @@ class Scanner:
         access = self.topic.access
         if (payload := access.open(envelope)) is not None:
             return payload
-        if self.reads_received or envelope.person == access.person_of(self.topic.context.secret.endpoint_id):
-            return opened.payload if (opened := access.open_private(envelope)) else b""
-        return b""
+        return opened.payload if (opened := access.open_private(envelope)) else b""
 
     def _note_locked(self) -> None:
         """A row that we cannot open may name any file, so nothing is freed until it has been read again."""

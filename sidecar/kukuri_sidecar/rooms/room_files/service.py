@@ -118,9 +118,9 @@ class RoomFiles(Service, StreamHandler):
 
     async def stop(self, deadline: float) -> None:
         """Have the index flushed."""
-        if self.active and self.active.freeing:
+        if self.active:
             with anyio.CancelScope(deadline=deadline):
-                await self.active.freeing.settle()
+                await self.active.following.settle()
         if self.active:
             self.history.disk.at_stop += (self.active.index.close, self.active.index.flush)
 
@@ -186,12 +186,14 @@ class RoomFiles(Service, StreamHandler):
 
     async def erase(self, topic_id: TopicId) -> None:
         """Delete what was collected in a topic, also in an earlier run. Raises StorageError."""
+        from kukuri_sidecar.proto.pins import Cause, deleted_by
+
         if self._has_private:
             await self.blobs.transfers.thread.expire()
         path = self.profile.path / INDEX_FILE if self.profile else None
         try:
             if await self.blobs.has_store():
-                await self.blobs.transfers.remove_spares(topic_id)
+                await self.blobs.transfers.remove_topic(topic_id, deleted_by(Cause.LEFT))
             if await anyio.to_thread.run_sync(os.path.lexists, path) if path else self.active:
                 await self.rooms.erase(topic_id)
         except SidecarError as exc:
@@ -240,7 +242,7 @@ class RoomFiles(Service, StreamHandler):
 
     def _follow_private(self) -> None:
         self._has_private = True
-        self.rooms.begin_freeing()
+        self.rooms.follow_all()
 
     def _followed(self, topic_id: TopicId) -> Followed | None:
         return self.active.handovers.rooms.get(topic_id) if self.active and self.active.handovers else None

@@ -6,7 +6,7 @@ import os
 import re
 import shutil
 import tempfile
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -30,6 +30,7 @@ from kukuri_sidecar.node.storage.durable import sync_all
 from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, FILE_MODE, with_retries
 from kukuri_sidecar.node.topics.admission import is_entitled
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.proto.pins import Cause, PinKind, deleted_by
 from kukuri_sidecar.rooms.blobs.blobs import Blobs
 from kukuri_sidecar.rooms.blobs.files import typed_errors
 from kukuri_sidecar.rooms.blobs.wanted import Got, Wanted
@@ -53,6 +54,7 @@ from kukuri_sidecar.wire.room_files import (
 
 # A keeper cannot verify data, so it resumes only a file that it has flushed and then renamed.
 WRITING, INTERRUPTED = ".new", ".part"
+EVICTED = deleted_by(Cause.OUT_OF_SPACE)
 _SEALED_NAME = re.compile(rf"([0-9a-f]{{{2 * SEALED_NAME_BYTES}}})(\.new|\.part|)")
 
 Admit = Callable[[int, int], Awaitable[bool]]
@@ -84,9 +86,6 @@ class Site(Protocol):
     async def hold(self, topic: Topic, peer: EndpointId, name: bytes, hold: Hold) -> Status:
         """Answer a member who asks us to hold a file."""
 
-    async def unforwarded(self, topic: Topic, names: list[bytes]) -> list[bytes]:
-        """Leave out the files that only ``topic`` holds for a reference of ours in another room."""
-
 
 class CacheShelf:
     """Files that we can read, as caches in the blob store. ``get`` also asks keepers."""
@@ -103,7 +102,7 @@ class CacheShelf:
             name_of(one, is_collection=is_folder): held.size
             for is_folder, some in ((False, store.in_topic(topic_id)), (True, folders))
             for one, held in some.items()
-            if topic_id.hex() in held.cached_in
+            if held.has(topic_id.hex(), PinKind.CACHED)
         }
 
     async def has(self, topic_id: TopicId, name: bytes) -> bool:
@@ -147,9 +146,20 @@ class CacheShelf:
         await self._blobs.transfers.flush(blob_hash)
         return size
 
+    async def hide(self, topic_id: TopicId, names: Iterable[bytes]) -> None:
+        """Have just these of a topic's files in the trash."""
+        store, topic = await self._blobs.transfers.loaded(), topic_id.hex()
+        hashes = {BlobHash(name[:ID_BYTES]) for name in names}
+
+        def change() -> None:
+            for one in sorted(hashes ^ {one for one, _ in store.trashed(topic, PinKind.CACHED)}):
+                store.set_trash(one, topic, PinKind.CACHED, one in hashes)
+
+        await self._blobs.transfers.thread.run(change)
+
     async def remove(self, topic_id: TopicId, name: bytes) -> None:
         """Delete a file, unless the host holds it too."""
-        await self._blobs.transfers.remove_cache(BlobHash(name[:ID_BYTES]), topic_id)
+        await self._blobs.transfers.unpin(BlobHash(name[:ID_BYTES]), topic_id, EVICTED)
 
 
 class SealedShelf:

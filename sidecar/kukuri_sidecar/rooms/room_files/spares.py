@@ -16,6 +16,7 @@ from anyio.abc import TaskGroup
 
 from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import BlobCorrupt, DiskFull, LimitReached, SidecarError
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs.records import Held, Use
 from kukuri_sidecar.rooms.blobs.wanted import Wanted
 from kukuri_sidecar.rooms.room_files.questions import STALL_S
@@ -77,7 +78,7 @@ def make_room(
     trash = (
         (one, held)
         for one, held in records
-        if held.is_only_spare and len(held.trashed_spare_in) == len(held.spare_in)
+        if held.is_only_spare and all(pin.is_trashed for pin in held.pins if pin.kind is PinKind.SPARE)
     )
     going: list[tuple[BlobHash, Held]] = []
     while max(extra, excess) > 0:
@@ -154,7 +155,7 @@ class Spares:
         store = self._transfers.store
         is_same_kind = bool(job.name[ID_BYTES]) == (job.hash in store.folders.held)
         held = store.offered(record) if is_same_kind and (record := store.record(job.hash)) else None
-        return held if held and job.topic.topic_id.hex() in held.all_topics else None
+        return held if held and held.has(job.topic.topic_id.hex()) else None
 
     async def _run(self, job: _Job, size: int | None) -> None:
         try:
@@ -176,15 +177,15 @@ class Spares:
     async def _keep(self, job: _Job, held: Held) -> bool:
         """A member of a public topic promises nothing."""
         topic = job.topic
-        if topic.keys is None or topic.topic_id.hex() in held.spare_in:
+        if topic.keys is None or held.has(topic.topic_id.hex(), PinKind.SPARE):
             return True
-        if held.is_cache and not held.spare_in and not await self._reserve(job, held.size):
+        if held.is_cache and not held.is_only_spare and not await self._reserve(job, held.size):
             return False
         if topic.is_leaving:  # Its spare copies may have been erased already.
             return False
         store, topic_hex = self._transfers.store, topic.topic_id.hex()
         add_use = store.add_folder_use if job.name[ID_BYTES] else store.add_use
-        await self._transfers.thread.run(add_use, job.hash, Use(topic_hex, topic_hex, True, is_spare=True))
+        await self._transfers.thread.run(add_use, job.hash, Use(topic_hex, topic_hex, PinKind.SPARE))
         self._site.blobs.on_used()
         return True
 
@@ -219,7 +220,7 @@ class Spares:
             if (going := make_room(coming.values(), store.spare_usage(), limit, store.records())) is None:
                 return False
             for one, held in going:
-                for topic in held.trashed_spare_in:
+                for topic in held.topics(PinKind.SPARE):
                     await self._transfers.thread.run(store.remove_trashed_spare, one, topic)
             job.reserved = size
             return True

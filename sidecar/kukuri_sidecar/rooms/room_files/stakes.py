@@ -6,9 +6,10 @@ from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from kukuri_sidecar.proto.file_handover import File
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs.records import EVERYBODY, NO_TOPIC, Held
 from kukuri_sidecar.rooms.room_files.mentions import Named
-from kukuri_sidecar.rooms.room_files.tracker import Tracker
+from kukuri_sidecar.rooms.room_files.references import References
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.ids import BlobHash, EndpointId
@@ -40,18 +41,19 @@ class Naming(NamedTuple):
 
 def is_ours(held: Held, topic: str) -> bool:
     """Return whether we hold a file for a topic, or have added it for everybody."""
-    return topic in held.all_topics or is_owed(held, NO_TOPIC, is_written=True)
+    return held.has(topic) or is_owed(held, NO_TOPIC, is_written=True)
 
 
 def is_owed(held: Held, topic: str, *, is_written: bool) -> bool:
     """Return whether a named file counts for ``unsent``. ``is_written`` if this device has named it."""
-    return topic in held.added_in or (is_written and bool(held.added_in) and EVERYBODY in held.audiences)
+    is_public = EVERYBODY in held.audiences and held.has(None, PinKind.ADDED)
+    return held.has(topic, PinKind.ADDED) or (is_written and is_public)
 
 
 def is_at_stake(held: Held, topic: str, access: TopicAccess, *, is_added: bool) -> bool:
     """Return whether a leave must see to a named file. ``is_added`` also covers those of earlier releases."""
-    is_own = topic in held.added_in or (is_added and topic in held.topics)
-    return is_own or (topic in held.spare_in and access.is_admitted)
+    is_own = held.has(topic, PinKind.HOSTS if is_added else PinKind.ADDED)
+    return is_own or (held.has(topic, PinKind.SPARE) and access.is_admitted)
 
 
 def is_settled(named: Named, access: TopicAccess, now_ms: int) -> bool:
@@ -96,7 +98,7 @@ def file_of(
     )
 
 
-def naming_of(room: Tracker, named: Named) -> Naming | None:
+def naming_of(room: References, named: Named) -> Naming | None:
     """Read the messages that name a file. Return None if all have expired, and no value names it."""
     messages = [one for one in named.messages if not room.has_dropped(one)]
     if named.entry:

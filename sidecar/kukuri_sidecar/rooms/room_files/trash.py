@@ -64,11 +64,12 @@ class Grace:
         self._ends: dict[bytes, float] = {}
 
     def begin(self, names: Iterable[bytes], now: float) -> None:
-        """Take all files that are to be deleted now."""
-        self._ends = {name: self._ends.get(name, now + GRACE_S) for name in names}
+        """Take files that are to go now, unless they wait already."""
+        for name in names:
+            self._ends.setdefault(name, now + GRACE_S)
 
     def cancel(self, names: Iterable[bytes]) -> None:
-        """Forget files that are named again."""
+        """Forget files that are named again, or have gone."""
         for name in names:
             self._ends.pop(name, None)
 

@@ -217,7 +217,7 @@ def _topic_info(
         history=HistoryParams.of(settings.history) if settings.history else None,
         presence=PresenceParams(state_of(settings.presence)) if settings.presence else None,
         mirror=MirrorParams(settings.mirror_bytes) if settings.mirror_bytes else None,
-        free_files=settings.free_files,
+        free_files=settings.free_files or False,
         index=list(settings.index),
         max_message_bytes=settings.max_message_bytes,
         allow_unsigned=settings.allow_unsigned,

@@ -35,7 +35,7 @@ from kukuri_sidecar.rooms.blobs.folders.scan import require_safe, scan, too_many
 from kukuri_sidecar.rooms.blobs.folders.stage import require_free
 from kukuri_sidecar.rooms.blobs.long_paths import extended, shown
 from kukuri_sidecar.rooms.blobs.progress import NO_HASH, Progress, RequestId
-from kukuri_sidecar.rooms.blobs.records import EVERYBODY, Held, Use
+from kukuri_sidecar.rooms.blobs.records import EVERYBODY, Held, Stored, Use
 from kukuri_sidecar.rooms.blobs.search import Search
 from kukuri_sidecar.rooms.blobs.store_thread import StoreThread
 from kukuri_sidecar.rooms.blobs.wanted import Got, Wanted
@@ -78,7 +78,7 @@ class Folders:
                     )
             size = sum(sizes[FIRST_FILE:])
             if copy:
-                record = Record(*listing.head, packed(sizes), Held(0, 0, None, (use.audience,)), (place,))
+                record = Record(*listing.head, packed(sizes), Stored(0, 0, None, (use.audience,)), (place,))
                 assembly = Assembly(thread, listing, use, None, Progress(lambda _: None, "add", NO_HASH))
                 async with self._lock(listing.hash):
                     await self._copy(assembly, Folder(record, trees, listing))
@@ -146,7 +146,7 @@ class _Attempt:
         self._own = known if known and self._audiences & {*known.uses.audiences} else None
         is_private = known and use.audience == EVERYBODY and not self._own
         # Only `blob.add` makes a private folder public.
-        self._use = Use(use.topic, known.uses.audiences[0], use.is_cache) if known and is_private else use
+        self._use = Use(use.topic, known.uses.audiences[0], use.kind) if known and is_private else use
         self._assembly: Assembly | None = None
         self._refusal: SidecarError | None = None  # what one provider's claims would mean
 

@@ -22,7 +22,7 @@ from kukuri_sidecar.errors import DecodeError, SourceChanged
 from kukuri_sidecar.rooms.blobs.files import Source, Stamp, stamp_of
 from kukuri_sidecar.rooms.blobs.host_files import HostFiles
 from kukuri_sidecar.rooms.blobs.long_paths import extended, is_same
-from kukuri_sidecar.rooms.blobs.records import Held, HostFile
+from kukuri_sidecar.rooms.blobs.records import Held, HostFile, Stored
 from kukuri_sidecar.wire.bao import GROUP_CHUNKS, tree_bytes
 from kukuri_sidecar.wire.chaining_values import PAIR_BYTES
 from kukuri_sidecar.wire.collection import count_files, decode_names, top_name
@@ -94,7 +94,7 @@ class Record(Struct, frozen=True):
     hashes: bytes
     names: bytes
     sizes: bytes  # of each blob, packed
-    uses: Held  # for its audiences and topics
+    uses: Stored  # for its audiences and pins
     places: tuple[Place, ...]
 
 
@@ -108,7 +108,7 @@ class Folder:
         lengths = {len(record.sizes) - 8 * FIRST_FILE, *(len(place.modified_ns) for place in record.places)}
         if lengths != {8 * self.listing.files} or not record.places:
             raise DecodeError("folder", 0, "the record is damaged")
-        self.uses = record.uses
+        self.uses = record.uses.held()
         self.sizes = memoryview(record.sizes).cast("q")
         self.size = sum(self.sizes[FIRST_FILE:])
         self.trees_path, self.stored_path = path.with_suffix(TREES_SUFFIX), path.with_suffix(FILES_SUFFIX)

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.errors import DecodeError, LimitReached
 from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, with_retries
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs import aliases
 from kukuri_sidecar.rooms.blobs.constants import MAX_FOLDERS, MAX_LISTED_BYTES
 from kukuri_sidecar.rooms.blobs.directory import FOLDERS, Directory
@@ -96,7 +97,7 @@ class FolderStore:
             self._directory.make_way(name + TREES_SUFFIX)
         if files and not (before and before.has_data):
             self._directory.make_way(name + FILES_SUFFIX)
-        folder = self._write(Record(*listing.head, packed(sizes), uses, places), listing)
+        folder = self._write(Record(*listing.head, packed(sizes), uses.stored(), places), listing)
         try:
             self._directory.take(trees, name + TREES_SUFFIX, is_ours=True)
             if files:
@@ -105,15 +106,11 @@ class FolderStore:
         finally:
             self._note(listing.hash, folder)
 
-    def remove(self, blob_hash: BlobHash, topic: str | None = None, *, only_cache: bool = False) -> bool:
-        """Forget a folder, or its use in ``topic``; return whether there was any. The host's files stay."""
-        folder = self.held.get(blob_hash)
-        if folder is None or topic not in (
-            None,
-            *(folder.uses.cached_in if only_cache else folder.uses.all_topics),
-        ):
+    def remove(self, blob_hash: BlobHash, topic: str | None = None, kinds: PinKind = PinKind.ANY) -> bool:
+        """Remove such pins of a folder; return whether it had any. The host's files stay."""
+        if (folder := self.held.get(blob_hash)) is None or not folder.uses.has(topic, kinds):
             return False
-        if topic is not None and (rest := folder.uses.without(topic, only_cache=only_cache)):
+        if rest := folder.uses.without(lambda pin: pin.is_in(topic, kinds)):
             self.set_uses(folder, rest)
             return True
         self._note(blob_hash, None)
@@ -130,7 +127,9 @@ class FolderStore:
     def set_uses(self, folder: Folder, uses: Held) -> None:
         """Replace the uses of a held folder."""
         if uses != folder.uses:
-            self._note(folder.listing.hash, self._write(replace(folder.record, uses=uses), folder.listing))
+            self._note(
+                folder.listing.hash, self._write(replace(folder.record, uses=uses.stored()), folder.listing)
+            )
 
     def _write(self, record: Record, listing: Listing) -> Folder:
         name = f"{SUBFOLDER}/{listing.hash.hex()}{RECORD_SUFFIX}"

@@ -25,7 +25,7 @@ DISK_POLL_S = 600.0  # An active topic looks so often whether a tight disk has r
 _log = logging.getLogger(__name__)
 
 
-class Collector:
+class Fetcher:
     """Runs while a topic has a quota. ``slots`` bounds the fetches of all topics."""
 
     def __init__(self, site: Site, topic: Topic, slots: anyio.Semaphore) -> None:
@@ -38,6 +38,7 @@ class Collector:
         self._newcomers: dict[EndpointId, None] = {}
         self._running: dict[File, EndpointId | None] = {}  # with a neighbour that has come meanwhile
         self._paused_until, self._refit_at = -inf, inf
+        self._is_refit_due = False  # Whether ``_refit_at`` wakes us; otherwise it waits for other work.
         self._news = Bell()
 
     def wake(self, neighbor: EndpointId | None = None) -> None:
@@ -45,6 +46,12 @@ class Collector:
         if neighbor:
             self._newcomers[neighbor] = None
             self._running |= {file: neighbor for file, came in self._running.items() if came != file.author}
+        self._news.ring()
+
+    def refit_by(self, deadline: float) -> None:
+        """Look by then whether dropped files fit again."""
+        self._refit_at = min(self._refit_at, deadline)
+        self._is_refit_due = True
         self._news.ring()
 
     async def run(self) -> None:
@@ -74,9 +81,11 @@ class Collector:
             newcomers, self._newcomers = self._newcomers, {}
             if self.is_unfit or anyio.current_time() >= self._refit_at:
                 self.is_unfit = False
+                self._is_refit_due &= anyio.current_time() < self._refit_at
                 space = await self._shelf.space(0)
                 is_tight = space.shortage(self.quota.size_bytes) > 0
-                self._refit_at = anyio.current_time() + DISK_POLL_S if is_tight else inf
+                if not self._is_refit_due:
+                    self._refit_at = anyio.current_time() + DISK_POLL_S if is_tight else inf
                 await remove(self._site, await index.run(index.fit, topic.topic_id, self.quota, space))
             known, keepers = keepers, self._site.named_keepers(topic)
             if any(one in newcomers or one not in known for one in keepers):
@@ -91,7 +100,8 @@ class Collector:
                 self._running[file] = None
                 tasks.start_soon(self._fetch, file)
             else:
-                await self._news.wait(inf if wait_ms is None else wait_ms / 1000)
+                refit_at = self._refit_at if self._is_refit_due else inf
+                await self._news.wait(inf if wait_ms is None else wait_ms / 1000, deadline=refit_at)
 
     async def _fetch(self, file: File) -> None:
         index, topic_id, shelf = self._site.index, self._topic.topic_id, self._shelf
