@@ -47,6 +47,7 @@ class _Agenda:
     def __init__(self) -> None:
         self.fresh: dict[BlobHash, None] = {}  # Files with news, which may have to leave the trash.
         self.waiting: dict[bytes, None] = {}  # Those that go once a short doubt has ended.
+        self.plain: list[BlobHash] = []  # Their plain copies go soon, whatever the room's doubts.
         self.retry_at = self.all_at = self.expiry_at = -inf
         self.trash_changes = -1  # of the index, at the last look
         self.cached_trash: set[bytes] | None = None
@@ -118,7 +119,9 @@ class GarbageCollector:
         pins = await self._cached(room, agenda, is_due=is_all or bool(names)) if room.listing else []
         if hashes := dict.fromkeys(BlobHash(one) for one in names if len(one) == ID_BYTES):
             pins += await candidates.in_store(self._index, self._store, room, hashes)
-            agenda.waiting |= dict.fromkeys(await self._erase_plain(room, hashes))
+        if plain := dict.fromkeys((*agenda.plain, *hashes)):
+            agenda.plain = await self._erase_plain(room, plain)
+            due_at = min(due_at, anyio.current_time() + DUE_S) if agenda.plain else due_at
         if pins:
             agenda.waiting |= dict.fromkeys(await self._carry_out(room, await self._doubts(room, pins), None))
         if names or pins:
@@ -231,8 +234,8 @@ class GarbageCollector:
 
     async def _named_elsewhere(self, room: References, hashes: list[BlobHash]) -> set[BlobHash]:
         """Return the files that another room names without holding them, or this one unseen by a mirror."""
+        # Saving news here would hide it from the last look at the pins that are already chosen.
         self._following.follow_all()
-        await self._following.step(one for one in self._following.with_mentions if one.has_unsaved)
         mentions = room.mentions
         # A public file is also served to the rooms into which others have passed its ticket on.
         elsewhere = await mentions.run(mentions.elsewhere, hashes, room.topic.keys is not None)
@@ -243,7 +246,7 @@ class GarbageCollector:
         """Return whether a step is still right. The store's thread waits for this, and so does any new pin."""
         doubts = room.doubts()
         rooms = self._following.with_mentions if room.has_mentions else []
-        if not all(other.is_read() for other in rooms if other.is_behind):
+        if not all(other.is_read() for other in rooms if other.has_unsaved):
             doubts |= Doubt.UNREAD
         if any(other.has_news_of(one.name) for other in (room, *rooms)):
             doubts |= Doubt.UNREAD
