@@ -1,14 +1,15 @@
-"""News that comes while the garbage collector is at work."""
+"""The garbage collector's timing: news that comes while it works, and how it waits."""
 
 from asyncio import sleep
 
 import pytest
 
-from e2e.groups import bring, create, pause, put
+from e2e.groups import bring, create, meet, pause, put
 from e2e.hosts import join
-from e2e.kept_files import add, fetch, naming, plain_in, share_private
+from e2e.kept_files import PUBLIC, add, fetch, naming, plain_in, share, share_private
 from kits.freed_files import ROOM, SMALL, STORE_BYTES, held, picture, retract
 from kukuri_sidecar.rooms.room_files import candidates
+from kukuri_sidecar.rooms.room_files.garbage_collector import GarbageCollector
 from peers.sidecar import RpcError
 from sim.town.host import node
 from sim.town.town import in_town
@@ -62,3 +63,21 @@ async def test_a_plain_copy_that_was_just_opened_is_erased_although_its_room_is_
         assert plain_in(disk, content)
         await sleep(10)
         assert not plain_in(disk, content)
+
+
+@in_town
+async def test_a_room_whose_state_stays_full_is_not_looked_at_every_second(town, monkeypatch):
+    async with node(town) as ada, node(town) as ben:
+        topic = await join(ada, **PUBLIC | {"state": {"max_bytes": 2_000}})
+        file = await share(ada, topic, picture())
+        await join(ben, **PUBLIC)
+        await put(ben, topic, album=bytes(2_500))
+        await meet(ada, topic, ben)
+        await ada.wait("state.synced", complete=False)
+        await retract(ada, topic, file)
+        await sleep(10)
+        collect, looks = GarbageCollector._collect, []
+        monkeypatch.setattr(GarbageCollector, "_collect", lambda *given: looks.append(1) or collect(*given))
+        await sleep(100)
+        assert len(looks) < 20
+        assert await held(ada) == {file["hash"]}
