@@ -128,7 +128,8 @@ class GarbageCollector:
             agenda.retry_at = now + DUE_S
             room.grace.cancel(one for one in names if one not in agenda.waiting)
         if agenda.waiting and room.topic.is_open:
-            is_stuck = room.doubts() & (Doubt.UNSOUND | Doubt.CUT_SHORT) and not room.topic.join.neighbors
+            doubts = room.doubts()
+            is_stuck = Doubt.UNSOUND in doubts or (doubts & Doubt.CUT_SHORT and not room.topic.join.neighbors)
             due_at = min(due_at, anyio.current_time() + (RETRY_S if is_stuck else DUE_S))
         return min(due_at, agenda.all_at)
 
