@@ -16,10 +16,20 @@ from collections import Counter, defaultdict
 from functools import partial
 from statistics import median
 
-from sim.town import bad_lines, knocks, lives, long_logs, moderation_lives, quiet, stories, traffic
+from sim.town import (
+    bad_lines,
+    file_lives,
+    knocks,
+    lives,
+    long_logs,
+    moderation_lives,
+    quiet,
+    stories,
+    traffic,
+)
 from sim.town.system import OURS, released_program
 
-PARTS = ("stories", "quiet", "knocks", "lines", "logs", "lives", "traffic")
+PARTS = ("stories", "quiet", "knocks", "lines", "logs", "lives", "files", "traffic")
 SEEDS_PER_LOG = 10  # A story with a long log costs as much as several others.
 
 
@@ -84,15 +94,15 @@ def report_bad_lines(pool, seeds, is_verbose):
     return not failed
 
 
-def report_lives(pool, seeds, is_verbose):
+def report_lives(pool, teller, kind, seeds, is_verbose):
     failed, total = 0, Counter()
-    for seed, (events, broken, counts) in zip(seeds, pool.imap(lives.tell, seeds), strict=True):
+    for seed, (events, broken, counts) in zip(seeds, pool.imap(teller, seeds), strict=True):
         failed += bool(broken)
         total.update(counts)
         if broken or is_verbose:
             print(f"seed {seed}: {broken or 'all is well'}\n{events}", flush=True)
     print(", ".join(f"{name}: {number}" for name, number in sorted(total.items())))
-    print(f"{len(seeds) - failed} of {len(seeds)} lives with accounts keep their promises")
+    print(f"{len(seeds) - failed} of {len(seeds)} lives {kind} keep their promises")
     return not failed
 
 
@@ -152,7 +162,7 @@ def main():
     add("--released", action="store_true", help="count the traffic of the last release instead")
     add("--workers", type=int, default=os.cpu_count(), metavar="N", help="default: one for each core")
     options = parser.parse_args()
-    if {*options.only} - {"logs", "lives", "moderation"}:
+    if {*options.only} - {"logs", "lives", "files", "moderation"}:
         released_program()
     gc.freeze()
     gc.set_threshold(20_000)  # as in tests/conftest.py
@@ -171,7 +181,10 @@ def main():
             some = seeds if options.only == ["logs"] else seeds[::SEEDS_PER_LOG]
             results.append(report_logs(pool, some, options.v))
         if "lives" in options.only:
-            results.append(report_lives(pool, seeds, options.v))
+            results.append(report_lives(pool, lives.tell, "with accounts", seeds, options.v))
+        if "files" in options.only:
+            some = seeds if options.only == ["files"] else seeds[::SEEDS_PER_LOG]
+            results.append(report_lives(pool, file_lives.tell, "of files", some, options.v))
         if "moderation" in options.only:
             results.append(report_moderation(pool, seeds, options.v))
         if "traffic" in options.only:
