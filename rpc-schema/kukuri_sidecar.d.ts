@@ -3238,7 +3238,7 @@ export interface TopicInfo {
   presence: PresenceParams | null;
   /** The limit in use; null: no mirror. */
   mirror: MirrorParams | null;
-  /** The setting in use, see `topic.join`. */
+  /** See `topic.join`; false also if no join has set it. */
   free_files: boolean | "expired";
   /** The indexed fields, see `topic.join`. */
   index: Array<string>;
@@ -3333,7 +3333,7 @@ export interface TopicJoinParams {
   mirror?: MirrorParams | null;
   /** Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting. Default: null. */
   index?: Array<string> | null;
-  /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic. Default: null. */
+  /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages also go into the trash. false: keep all files. null: keep the setting; without one, files of retracted messages go into the trash. Default: null. */
   free_files?: boolean | "expired" | null;
   /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Use six random words: see `check_secret`. Default: null. */
   password?: string | null;

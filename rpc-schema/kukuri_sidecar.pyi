@@ -2999,7 +2999,7 @@ class TopicInfo(TypedDict, total=False):
     mirror: Required[MirrorParams | None]
     """The limit in use; null: no mirror."""
     free_files: Required[bool | Literal["expired"]]
-    """The setting in use, see `topic.join`."""
+    """See `topic.join`; false also if no join has set it."""
     index: Required[list[str]]
     """The indexed fields, see `topic.join`."""
     max_message_bytes: Required[int]
@@ -3090,7 +3090,7 @@ class TopicJoinParams(TypedDict, total=False):
     index: list[str] | None
     """Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting."""
     free_files: bool | Literal["expired"] | None
-    """true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic."""
+    """true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages also go into the trash. false: keep all files. null: keep the setting; without one, files of retracted messages go into the trash."""
     password: str | None
     """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Use six random words: see `check_secret`."""
     key_hex: str | None

@@ -71,7 +71,7 @@ export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = an
   state?: boolean | { maxBytes?: number };
   /** Fetches and serves the room's newest files: `true` up to 1 GiB. `false` ends that. It needs `history` or `state`. */
   mirror?: boolean | { maxBytes?: number };
-  /** Deletes the store's copies of files whose messages were retracted, and of replaced entries when space is needed. `"expired"`: also of expired messages. */
+  /** `true` deletes the files of retracted messages, and those of replaced entries when space is needed. `"expired"` also puts those of expired messages into the trash. `false` keeps all. Without it, those of retracted messages go into the trash. */
   freeFiles?: boolean | "expired";
   /** Top-level fields of messages for which `where` is fast. It is local and remembered, and never changes a result. */
   index?: readonly string[];

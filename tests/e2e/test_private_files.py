@@ -164,20 +164,19 @@ async def test_retracting_erases_it_on_both_sides_also_on_a_device_that_was_off(
                 await erases(tmp_path, content)
             assert await fetch(ada, topic, files[3]) == late
             await erases(tmp_path, late)
-            # An admin's retraction can be undone, so the sender keeps what nobody can read without it.
-            await holds(ben, *files[1:], photo)
+            # An admin's retraction can be undone, so the sender has those files in the trash.
+            await holds(ben, files[1])
             await holds(ada, files[1])
             assert len(plain_in(tmp_path, twice)) == 2
-            assert [(await host.call("blob.usage"))["trash_bytes"] for host in (ada, ben)] == [0, 0]
-            assert not (await ben.call("blob.clear", trash=True))["removed"]
+            assert [(await host.call("blob.clear", trash=True))["removed"] for host in (ada, ben)] == [0, 3]
             await ben.call("topic.leave", topic_id=topic, discard=True)
             assert not plain_in(tmp_path / "ben", twice)
 
 
 @pytest.mark.virtual
-async def test_it_stays_out_of_the_trash_of_a_room_that_frees_files():
+async def test_an_admins_retraction_puts_it_into_the_senders_trash():
     async def has_trash():
-        return (await ben.call("blob.usage"))["trash_bytes"]
+        return (await ben.call("blob.usage"))["trash_bytes"] == sum(sizes)
 
     async with node() as ada, node() as ben:
         topic = await create(ada)
@@ -187,9 +186,10 @@ async def test_it_stays_out_of_the_trash_of_a_room_that_frees_files():
             await share(ben, topic, b"a"),
         )
         await stores(ada, topic, 2)
+        sizes = [one["size"] for one in (await ben.call("blob.list"))["blobs"]]
         await retract(ada, topic, *files)
-        assert await until(has_trash, "a file in the trash") == 1
-        await holds(ben, files[0])
+        await until(has_trash, "both files in the trash")
+        assert (len(sizes), (await ben.call("blob.list"))["blobs"]) == (2, [])
 
 
 async def test_the_next_start_erases_what_a_crash_has_left_of_a_plain_copy(tmp_path):

@@ -55,7 +55,7 @@ def test_a_file_that_is_in_order_takes_400_bytes_and_is_not_examined(tmp_path, m
 def test_a_long_record_is_read_whole(tmp_path):
     topics = tuple(f"{number:064x}" for number in range(200))
     stored(tmp_path, b"popular", topics)
-    assert [one.topics for one in loaded(tmp_path).held.values()] == [topics]
+    assert [tuple(one.topics()) for one in loaded(tmp_path).held.values()] == [topics]
 
 
 def test_a_damaged_record_is_reported_and_keeps_its_data_but_a_missing_one_does_not(tmp_path, caplog):

@@ -240,7 +240,7 @@ class GarbageCollector:
         return named | {one for one, topics in elsewhere.items() if topics - self._store.topics_of(one)}
 
     def _last_look(self, room: References, one: Candidate, step: Step, need: Need | None) -> bool:
-        """Return whether a step is still right. The store's thread waits for this, and so does any new pin."""
+        """Return whether a step is still right. The store's thread, and so any new pin, waits for this."""
         doubts = room.doubts()
         rooms = self._following.with_mentions if room.has_mentions else []
         if not all(other.is_read() for other in rooms if other.is_behind):

@@ -146,7 +146,7 @@ class TopicInfo(Result):
     presence: Annotated[PresenceParams | None, Meta(description="The state in use; null: no presence.")]
     mirror: Annotated[MirrorParams | None, Meta(description="The limit in use; null: no mirror.")]
     free_files: Annotated[
-        bool | Literal["expired"], Meta(description="The setting in use, see `topic.join`.")
+        bool | Literal["expired"], Meta(description="See `topic.join`; false also if no join has set it.")
     ]
     index: Annotated[list[str], Meta(description="The indexed fields, see `topic.join`.")]
     max_message_bytes: Annotated[int, Meta(description="The size in use, see `topic.join`.")]
