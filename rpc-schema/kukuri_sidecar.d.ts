@@ -1569,6 +1569,8 @@ export interface InitializeParams {
   storage_key_hex?: string | null;
   /** Configuration fields that should not have their default value, nested as in `config.schema.json`. Default: {}. */
   config?: Config;
+  /** For a restart after a crash. These calls are applied to `config` in order, before the first packet, and saved if they have `persist`. One that its method would refuse is left out as a whole, and does not make the start fail. Default: []. */
+  unanswered?: Array<UnansweredCall>;
 }
 
 /** Result of `initialize`. The node is now running and reports its activity through events. */
@@ -1589,6 +1591,8 @@ export interface InitializeResult {
   warnings: Array<string>;
   /** Number of topics that were joined again because of `remember` in `topic.join`. */
   restored_topics: number;
+  /** For each call of `unanswered`: false if it was refused, or is a dry run. */
+  applied: Array<boolean>;
 }
 
 /** Somebody who asks to get in, until `group.approve` or `group.decline`. */
@@ -3238,7 +3242,7 @@ export interface TopicInfo {
   presence: PresenceParams | null;
   /** The limit in use; null: no mirror. */
   mirror: MirrorParams | null;
-  /** The setting in use, see `topic.join`. */
+  /** See `topic.join`; false also if no join has set it. */
   free_files: boolean | "expired";
   /** The indexed fields, see `topic.join`. */
   index: Array<string>;
@@ -3333,7 +3337,7 @@ export interface TopicJoinParams {
   mirror?: MirrorParams | null;
   /** Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting. Default: null. */
   index?: Array<string> | null;
-  /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic. Default: null. */
+  /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages also go into the trash. false: keep all files. null: keep the setting; without one, files of retracted messages go into the trash. Default: null. */
   free_files?: boolean | "expired" | null;
   /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Use six random words: see `check_secret`. Default: null. */
   password?: string | null;
@@ -3894,6 +3898,14 @@ export interface TopicUnfollowResult {
   was_open: boolean;
   /** Always true. */
   tells_caught_up: boolean;
+}
+
+/** A change of the settings to which no sidecar has answered. */
+export interface UnansweredCall {
+  /** Method of the call. */
+  method: "config.set" | "node.set_offline";
+  /** Its params as JSON text, so that `initialize` can be read even if they cannot. */
+  params_json: string;
 }
 
 /** A shared file that no other device is known to hold. */

@@ -1451,6 +1451,8 @@ class InitializeParams(TypedDict, total=False):
     """32 random bytes that the application keeps in the keychain of the system. They seal every key, password and invitation in the profile, also in an existing one, which from then on opens only with them. Without a profile they have no effect. null: do not seal."""
     config: Config
     """Configuration fields that should not have their default value, nested as in `config.schema.json`."""
+    unanswered: list[UnansweredCall]
+    """For a restart after a crash. These calls are applied to `config` in order, before the first packet, and saved if they have `persist`. One that its method would refuse is left out as a whole, and does not make the start fail."""
 
 class InitializeResult(TypedDict, total=False):
     """Result of `initialize`. The node is now running and reports its activity through events."""
@@ -1470,6 +1472,8 @@ class InitializeResult(TypedDict, total=False):
     """Problems that did not prevent the start, such as a damaged file in the profile; English sentences."""
     restored_topics: Required[int]
     """Number of topics that were joined again because of `remember` in `topic.join`."""
+    applied: Required[list[bool]]
+    """For each call of `unanswered`: false if it was refused, or is a dry run."""
 
 class JoinRequest(TypedDict, total=False):
     """Somebody who asks to get in, until `group.approve` or `group.decline`."""
@@ -2999,7 +3003,7 @@ class TopicInfo(TypedDict, total=False):
     mirror: Required[MirrorParams | None]
     """The limit in use; null: no mirror."""
     free_files: Required[bool | Literal["expired"]]
-    """The setting in use, see `topic.join`."""
+    """See `topic.join`; false also if no join has set it."""
     index: Required[list[str]]
     """The indexed fields, see `topic.join`."""
     max_message_bytes: Required[int]
@@ -3090,7 +3094,7 @@ class TopicJoinParams(TypedDict, total=False):
     index: list[str] | None
     """Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting."""
     free_files: bool | Literal["expired"] | None
-    """true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic."""
+    """true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages also go into the trash. false: keep all files. null: keep the setting; without one, files of retracted messages go into the trash."""
     password: str | None
     """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Use six random words: see `check_secret`."""
     key_hex: str | None
@@ -3612,6 +3616,13 @@ class TopicUnfollowResult(TypedDict, total=False):
     """false: the cursor was unknown, or had already ended."""
     tells_caught_up: Required[bool]
     """Always true."""
+
+class UnansweredCall(TypedDict, total=False):
+    """A change of the settings to which no sidecar has answered."""
+    method: Required[Literal["config.set", "node.set_offline"]]
+    """Method of the call."""
+    params_json: Required[str]
+    """Its params as JSON text, so that `initialize` can be read even if they cannot."""
 
 class UnsentFileInfo(TypedDict, total=False):
     """A shared file that no other device is known to hold."""
