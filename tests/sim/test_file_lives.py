@@ -7,6 +7,9 @@ import pytest
 from kits.cases import slow
 from sim.town.file_lives import tell
 
+# Each further member costs as much as many events, so the first two lives share the four values.
+POLICIES = {0: (True, None), 1: (False, "expired")}
+
 
 def test_forwarded_files_stay_and_all_others_give_their_space_back():
     async def script(life):
@@ -20,18 +23,16 @@ def test_forwarded_files_stay_and_all_others_give_their_space_back():
         life.in_values = 1
         for member in life.members:
             await life.shares(member)
-        for member in life.members:
-            await life.cancels_a_download(member)
         await life.settle()
 
-    events, broken, counts = tell(0, script)
+    events, broken, counts = tell(0, script, policies=(True, "expired"))
     assert not broken, f"{broken}\n{events}"
-    assert counts["forwards the ticket"] == 5
-    assert counts["stores that were measured"] >= 3
+    assert counts["forwards the ticket"] == 2
+    assert counts["stores that were measured"] == 3
 
 
-@pytest.mark.parametrize("number", [0, pytest.param(1, marks=pytest.mark.long), *slow(2, 3)])
+@pytest.mark.parametrize("number", [0, 1, pytest.param(2, marks=pytest.mark.long), *slow(3, 4)])
 def test_a_life_loses_no_named_file_and_keeps_no_other(number):
-    events, broken, counts = tell(number, lambda life: life.live(rounds=1))
+    events, broken, counts = tell(number, lambda life: life.live(rounds=1), POLICIES.get(number))
     assert not broken, f"{broken}\n{events}"
     assert counts["looks at named copies"]

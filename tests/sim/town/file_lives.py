@@ -44,9 +44,11 @@ class FileLife:
         self._square = None  # The second room, if it is public.
         self._full, self._full_disk = None, ExitStack()
 
-    async def begin(self):
-        policies = [*self.rng.sample(POLICIES, len(POLICIES)), self.rng.choice(POLICIES)]
-        self.members = [await self._buy(name) for name in ("Ada", "Ben", "Cy", "Dee", "Mirror")]
+    async def begin(self, policies=None):
+        """``policies`` has the `free_files` of each member. The first is the owner, the last a mirror."""
+        policies = policies or [*self.rng.sample(POLICIES, len(POLICIES)), self.rng.choice(POLICIES)]
+        names = (*("Ada", "Ben", "Cy", "Dee")[: len(policies) - 1], "Mirror")
+        self.members = [await self._buy(name) for name in names]
         self.keeper, self.reader = await self._buy("Keeper"), await self._buy("Reader", spare_bytes=0)
         self.owner, self.holders = self.members[0], [*self.members, self.keeper]
         self.keeper.policy = None
@@ -340,14 +342,14 @@ class FileLife:
         self.told.append(f"{self.town.now:6.1f} s: {device.name} {what} {detail}{where}")
 
 
-def tell(seed, script=FileLife.live):
+def tell(seed, script=FileLife.live, policies=None):
     """Return the events of this seed's life, the promise that it has broken or None, and its counts."""
 
     async def story(town):
         with Power() as power:
             lives.append(life := FileLife(town, power))
             try:
-                await life.begin()
+                await life.begin(policies)
                 await script(life)
                 await life.end()
             except (Broken, SidecarError) as error:
