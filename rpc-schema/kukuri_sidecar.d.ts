@@ -292,10 +292,10 @@ export interface BandwidthFigures {
 
 /** Params of `blob.add`. Give one of `path`, `data_b64` and `draft`. */
 export interface BlobAddParams {
-  /** Absolute path of a file or folder. Without `copy`, it must stay as it is. Default: null. */
+  /** Absolute path of a file or folder. Unless it is copied, it must stay as it is. Default: null. */
   path?: string | null;
-  /** Copy the file into the node's store, so that it may be changed or deleted. Default: false. */
-  copy?: boolean;
+  /** Copy `path` into the node's store, so that it may be changed or deleted. null: true with `topic_id`, and false without. Default: null. */
+  copy?: boolean | null;
   /** true: leave out a folder's symbolic links, instead of failing with `file_error`. Default: false. */
   skip_links?: boolean;
   /** Make a collection of a file and its name, as sendme expects. A folder always is one. Default: false. */

@@ -286,9 +286,9 @@ class BandwidthFigures(TypedDict, total=False):
 class BlobAddParams(TypedDict, total=False):
     """Params of `blob.add`. Give one of `path`, `data_b64` and `draft`."""
     path: str | None
-    """Absolute path of a file or folder. Without `copy`, it must stay as it is."""
-    copy: bool
-    """Copy the file into the node's store, so that it may be changed or deleted."""
+    """Absolute path of a file or folder. Unless it is copied, it must stay as it is."""
+    copy: bool | None
+    """Copy `path` into the node's store, so that it may be changed or deleted. null: true with `topic_id`, and false without."""
     skip_links: bool
     """true: leave out a folder's symbolic links, instead of failing with `file_error`."""
     collection: bool

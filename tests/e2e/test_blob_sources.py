@@ -55,7 +55,7 @@ async def test_the_sender_hears_of_a_lost_file(pair, tmp_path, change):
     author, reader = pair
     topic, file = new_topic(), tmp_path / "a"
     await author.join(topic)
-    added = await add(author, file, 50_000, topic_id=topic)
+    added = await add(author, file, 50_000, topic_id=topic, copy=False)
     data, before = file.read_bytes(), file.stat()
     if change == "deleted":
         file.unlink()
@@ -96,7 +96,7 @@ async def test_removing_a_topic_keeps_what_is_used_elsewhere(pair, tmp_path):
             hashes[name] = (await author.call("blob.add", data_b64=b64(name.encode()), topic_id=topic))[
                 "hash"
             ]
-    file = await add(author, tmp_path / "a", 20_000, topic_id=public)
+    file = await add(author, tmp_path / "a", 20_000, topic_id=public, copy=False)
     assert {*await rows(author, topic_id=public)} == {*hashes.values(), file["hash"]}
     assert (await rows(author, topic_id=private))[hashes["private too"]]["held_for"] == [public, private]
     await author.call("blob.remove", hash=file["hash"], topic_id=public)

@@ -36,7 +36,9 @@ async def share_video(host, topic, tmp_path, *, as_folder=False):
 
 async def share_path(host, topic, path, data, *, as_folder=False):
     path.write_bytes(data)
-    file = await host.call("blob.add", topic_id=topic, path=str(path.parent if as_folder else path))
+    file = await host.call(
+        "blob.add", topic_id=topic, path=str(path.parent if as_folder else path), copy=False
+    )
     return file | await host.publish(topic, naming(file), if_isolated="queue")
 
 

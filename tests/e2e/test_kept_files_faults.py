@@ -93,7 +93,7 @@ async def test_a_file_that_changes_while_it_is_sealed_is_not_kept(tmp_path):
     async with node(config=SLOW) as ada, node(data_dir=str(tmp_path / "blind")) as blind:
         topic = await join(ada, **PRIVATE)
         await join(blind, invitation=await invite(ada, topic, "keeper"), mirror={})
-        file = await ada.call("blob.add", topic_id=topic, path=str(path))
+        file = await ada.call("blob.add", topic_id=topic, path=str(path), copy=False)
         await ada.publish(topic, naming(file), if_isolated="queue")
         await appears(tmp_path, "blind/sealed-files/*/*.new")
         change_to(bytes([data[at] ^ 1]))

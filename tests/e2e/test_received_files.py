@@ -91,7 +91,7 @@ async def test_an_equal_file_is_not_trusted_once_it_changes_or_if_it_is_private(
             await reader.call("blob.get", **get, **into)
             for private, fetched in ((target / "a", 1), (target, 2)):
                 await reader.call("blob.remove", hash=get["hash"])
-                await reader.call("blob.add", path=str(private), topic_id=topic)
+                await reader.call("blob.add", path=str(private), topic_id=topic, copy=False)
                 assert (await reader.call("blob.get", **get, **into))["received_bytes"] == fetched
 
 

@@ -62,7 +62,7 @@ async def fill(ada, folder):
             (folder / album / name).write_text(album + name)
         await ada.call("blob.add", topic_id=topic, path=named(folder / album), copy=album == "stored")
     (folder / "letter").write_text("Dear Ben")
-    await ada.call("blob.add", topic_id=topic, path=named(folder / "letter"))
+    await ada.call("blob.add", topic_id=topic, path=named(folder / "letter"), copy=False)
     return topic
 
 

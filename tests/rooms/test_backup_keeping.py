@@ -571,7 +571,7 @@ async def test_the_trees_of_a_fetched_folder_and_file_are_sound(tmp_path):
         await groups.bring(ada, topic := await groups.create(ada), ben)
         (tmp_path / "film").write_bytes(Random(2).randbytes(300_000))
         for name in ("album", "film"):
-            added = await ada.call("blob.add", topic_id=topic, path=named(tmp_path / name))
+            added = await ada.call("blob.add", topic_id=topic, path=named(tmp_path / name), copy=False)
             await ben.call(
                 "blob.get", topic_id=topic, ticket=added["ticket"], path=named(tmp_path / f"{name}2")
             )

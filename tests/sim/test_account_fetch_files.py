@@ -91,7 +91,11 @@ async def test_a_file_that_cannot_be_read_any_more_is_named(town, friend_has_it)
     old, new, topic, _ = await diary(town)
     ben, _ = await befriend(town, old, topic)
     (path := town.new_folder() / "plan.txt").write_bytes(b"plan")
-    await say(old, topic, ticket := (await old.call("blob.add", topic_id=topic, path=str(path)))["ticket"])
+    await say(
+        old,
+        topic,
+        ticket := (await old.call("blob.add", topic_id=topic, path=str(path), copy=False))["ticket"],
+    )
     if friend_has_it:
         await read(ben, topic, ticket)
     path.unlink()
@@ -110,7 +114,11 @@ async def test_of_a_folder_with_an_edited_file_the_others_come(town, is_edited):
     files = {name: name.encode() * 9000 for name in ("a.txt", "b.txt", "c.txt")}
     for name, data in files.items():
         (folder / name).write_bytes(data)
-    await say(old, topic, ticket := (await old.call("blob.add", topic_id=topic, path=str(folder)))["ticket"])
+    await say(
+        old,
+        topic,
+        ticket := (await old.call("blob.add", topic_id=topic, path=str(folder), copy=False))["ticket"],
+    )
     if is_edited:
         (folder / "b.txt").write_bytes(files.pop("b.txt")[:5])
     await link(old, new)
@@ -136,7 +144,9 @@ async def test_the_rest_of_a_folder_is_not_offered_while_one_of_its_files_fails(
     (folder := town.new_folder() / "trip").mkdir()
     for name in ("a.txt", "b.txt", "c.txt"):
         (folder / name).write_bytes(name.encode())
-    await say(old, topic, (await old.call("blob.add", topic_id=topic, path=str(folder)))["ticket"])
+    await say(
+        old, topic, (await old.call("blob.add", topic_id=topic, path=str(folder), copy=False))["ticket"]
+    )
     (folder / "b.txt").unlink()
     await link(old, new)
     get, add_folder, folders = FileFetch._get, FileFetch._add_folder, []
@@ -160,7 +170,11 @@ async def test_a_restored_file_of_a_folder_comes_only_with_the_same_bytes(town):
     old, new, topic, _ = await diary(town)
     (folder := town.new_folder() / "trip").mkdir()
     (path := folder / "a.txt").write_bytes(b"right")
-    await say(old, topic, ticket := (await old.call("blob.add", topic_id=topic, path=str(folder)))["ticket"])
+    await say(
+        old,
+        topic,
+        ticket := (await old.call("blob.add", topic_id=topic, path=str(folder), copy=False))["ticket"],
+    )
     await link(old, new)
     for time_s, (data, why) in enumerate([(b"wrong", "can no longer read"), (b"right", None)]):
         path.write_bytes(data)
@@ -178,7 +192,7 @@ async def test_unreadable_files_have_their_shared_names_and_are_counted_over_all
     for index, name in enumerate(names):
         topic = await group(old, f"group {index}")
         (path := town.new_folder() / "file").write_bytes(bytes([index]))
-        ticket = (await old.call("blob.add", topic_id=topic, path=str(path)))["ticket"]
+        ticket = (await old.call("blob.add", topic_id=topic, path=str(path), copy=False))["ticket"]
         await say(old, topic, json.dumps({"file": {"name": name, "ticket": ticket}}))
         path.unlink()
     await old.call("account.create")
@@ -248,7 +262,11 @@ async def test_a_damaged_file_of_a_folder_comes_from_a_friend_or_is_named(town, 
     files = {name: name.encode() * 9000 for name in ("a.txt", "b.txt", "c.txt")}
     for name, data in files.items():
         (folder / name).write_bytes(data)
-    await say(old, topic, ticket := (await old.call("blob.add", topic_id=topic, path=str(folder)))["ticket"])
+    await say(
+        old,
+        topic,
+        ticket := (await old.call("blob.add", topic_id=topic, path=str(folder), copy=False))["ticket"],
+    )
     if friend_has == "the folder":
         await ben.call("blob.get", topic_id=topic, ticket=ticket, path=str(town.new_folder() / "bens"))
     elif friend_has == "the file":

@@ -108,7 +108,7 @@ async def test_a_file_that_comes_back_to_its_path_is_offered_to_the_next_neighbo
     ada, ben = await pair(town)
     await away(ben)
     (path := town.new_folder() / "rose").write_bytes(b"a rose")
-    file = await announce(ada, await ada.call("blob.add", path=str(path)))
+    file = await announce(ada, await ada.call("blob.add", path=str(path), copy=False))
     assert await states(ada) == {file["hash"]: "alone"}
     hidden = path.rename(path.with_suffix(".away"))
     assert await states(ada) == {}
@@ -367,7 +367,7 @@ async def test_a_refused_leave_offers_spare_copies_until_its_time_is_up(town, qu
 async def test_a_leave_waits_for_no_file_that_has_gone_from_its_path(town):
     ada = await founder(town)
     (path := town.new_folder() / "rose").write_bytes(b"a rose")
-    await announce(ada, await ada.call("blob.add", path=str(path)))
+    await announce(ada, await ada.call("blob.add", path=str(path), copy=False))
     assert not await may_leave(ada)
     path.unlink()
     assert await may_leave(ada)
