@@ -95,6 +95,7 @@ async def test_a_group_whose_leave_is_refused_stays_and_is_not_called_busy(town,
     rehearse = moving.Move._rehearse
 
     async def rehearse_and_write(*args):
+        patch.undo()
         whole = await rehearse(*args)
         await new.quit()
         await post(old, topic, "late")
@@ -102,7 +103,11 @@ async def test_a_group_whose_leave_is_refused_stays_and_is_not_called_busy(town,
 
     with monkeypatch.context() as patch:
         patch.setattr(moving.Move, "_rehearse", rehearse_and_write)
-        with pytest.raises(MoveIncomplete, match="not known to have all"):
+        with pytest.raises(
+            MoveIncomplete, match="nobody else is known to hold all that this device has written"
+        ):
             await old.call("account.finish_move", endpoint_id=new.id)
     preview = await old.call("account.finish_move", endpoint_id=new.id, dry_run=True)
     assert (preview["moved"], preview["incomplete"]) == ([], [topic])
+    why = {one["code"]: one["values"] for one in preview["notes"]}
+    assert why["move_refused"] == {"reason": "unsent", "topic_ids": [topic]}

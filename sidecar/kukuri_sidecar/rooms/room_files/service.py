@@ -166,12 +166,22 @@ class RoomFiles(Service, StreamHandler):
         if followed := self._followed(topic_id):
             followed.handover.access_changed()
 
-    async def hand_over(self, topic: Topic, going: Collection[bytes], deadline: float) -> bool:
-        """Return whether others than those ``going`` have confirmed the files that a leave would lose."""
+    async def hand_over(
+        self, topic: Topic, going: Collection[bytes], deadline: float, latest: float = -inf
+    ) -> bool:
+        """Return whether others than those ``going`` have confirmed the files that a leave would lose.
+
+        Progress moves the ``deadline``, up to ``latest``.
+        """
+        began_at = anyio.current_time()
         with anyio.CancelScope(deadline=deadline) as loading, suppress(SidecarError):
             handover = await self._handover(topic)
             loading.deadline = inf
-            return handover is None or await handover.hand_over(going, deadline)
+            if handover is None:
+                return True
+            from kukuri_sidecar.proto.file_handover import LeaveWait
+
+            return await handover.hand_over(going, LeaveWait(began_at, deadline, latest))
         return False
 
     async def has_last_copy(self, topic_id: TopicId, stores: Stores) -> bool:

@@ -15,6 +15,7 @@ const WORDS: Record<string, string> = {
   move_incomplete:
     "The new device may lack messages or pictures. Press “Move from it” there to see why.",
   move_busy: "This group is busy. Try again when it is quiet.",
+  move_refused: "This group cannot be deleted here yet. Keep both devices online, and try again.",
   move_unshared: "This is not part of your account, so nothing of it has moved.",
   group_left: "This device has left the group. Enter it again, and repeat the move.",
   not_same_person: "This device has not been let in as you yet.",
