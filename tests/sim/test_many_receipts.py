@@ -85,7 +85,7 @@ async def test_the_questions_of_many_groups_do_not_crowd_each_other_out(town, mo
     hold = Spares.hold
 
     async def hold_slowly(*args):
-        await sleep(2)
+        await sleep(4)
         return await hold(*args)
 
     monkeypatch.setattr(Spares, "hold", hold_slowly)
