@@ -14,16 +14,16 @@ from sim.town.town import in_town
 SURE = """
 |                          | added                       | fetched                     | mirrored      | kept   | spare  |
 |                          | unset  false  true  expired | unset  false  true  expired | unset expired | any    | any    |
-| sure / by us             | served served gone   gone   | served served gone   gone   | gone   gone   | gone   | gone   |
-| sure / by author         | served served trash  trash  | served served gone   gone   | gone   gone   | gone   | gone   |
-| sure / by admin          | served served trash  trash  | served served gone   gone   | trash  trash  | trash  | trash  |
+| sure / by us             | trash  served gone   gone   | trash  served gone   gone   | gone   gone   | gone   | gone   |
+| sure / by author         | trash  served trash  trash  | trash  served gone   gone   | gone   gone   | gone   | gone   |
+| sure / by admin          | trash  served trash  trash  | trash  served gone   gone   | trash  trash  | trash  | trash  |
 | sure / replaced          | served served served served | served served served served | trash  trash  | trash  | trash  |
-| sure / expired           | served served served served | served served served served | served served | served | trash  |
+| sure / expired           | served served served trash  | served served served trash  | served trash  | served | trash  |
 | sure / named             | served served served served | served served served served | served served | served | served |
 | sure / newest            | served served served served | served served served served | served served | served | served |
-| out of space / by us     | served served gone   gone   | served served gone   gone   | gone   gone   | gone   | gone   |
-| out of space / by author | served served gone   gone   | served served gone   gone   | gone   gone   | gone   | gone   |
-| out of space / by admin  | served served gone   gone   | served served gone   gone   | gone   gone   | gone   | trash  |
+| out of space / by us     | gone   served gone   gone   | gone   served gone   gone   | gone   gone   | gone   | gone   |
+| out of space / by author | gone   served gone   gone   | gone   served gone   gone   | gone   gone   | gone   | gone   |
+| out of space / by admin  | gone   served gone   gone   | gone   served gone   gone   | gone   gone   | gone   | trash  |
 | out of space / replaced  | served served gone   gone   | served served gone   gone   | gone   gone   | gone   | trash  |
 | out of space / expired   | served served served gone   | served served served gone   | gone   gone   | gone   | trash  |
 | out of space / named     | served served served served | served served served served | gone   gone   | gone   | served |
@@ -32,30 +32,26 @@ SURE = """
 """  # noqa: E501
 
 # How a doubt changes the rows "sure" while it lasts. When it has ended, those rows apply again.
-#   stays: the file is served.           trash: it goes no further than the trash.
-#   waits: only a deletion waits.        -: this is no doubt for that kind.
+#   stays: the file is served.   trash: it goes no further than the trash.   -: no doubt for that kind.
 IN_DOUBT = """
 |                           | added | fetched | mirrored | kept  | spare |
-| under 3 s                 | stays | stays   | trash    | trash | waits |
-| paused                    | stays | stays   | trash    | trash | waits |
-| paused / expired          | stays | stays   | trash    | trash | stays |
+| under 3 s                 | stays | stays   | trash    | trash | stays |
+| paused                    | stays | stays   | trash    | trash | stays |
 | disk fails                | stays | stays   | trash    | trash | stays |
 | state full                | stays | stays   | trash    | trash | stays |
 | state was full            | stays | stays   | trash    | trash | stays |
 | locked row                | stays | stays   | trash    | -     | stays |
 | catching up               | stays | stays   | trash    | trash | stays |
-| catching up / by admin    | stays | stays   | trash    | trash | waits |
-| cut short                 | stays | stays   | trash    | trash | waits |
-| cut short / expired       | stays | stays   | trash    | trash | stays |
-| state not open            | stays | stays   | -        | -     | stays |
-| revertible                | stays | stays   | -        | -     | -     |
-| we forwarded              | stays | stays   | trash    | -     | -     |
+| cut short                 | stays | stays   | trash    | trash | stays |
+| state not open            | stays | stays   | trash    | trash | stays |
+| revertible                | stays | stays   | trash    | -     | stays |
+| we forwarded              | stays | stays   | trash    | -     | stays |
 | another forwarded         | -     | -       | -        | -     | -     |
-| another forwarded, public | stays | stays   | -        | -     | -     |
+| another forwarded, public | stays | stays   | trash    | -     | -     |
 | added again               | stays | -       | -        | -     | -     |
-| hidden message            | stays | stays   | -        | stays | stays |
-| private message           | stays | stays   | -        | stays | stays |
-| being fetched             | waits | waits   | -        | -     | -     |
+| hidden message            | stays | stays   | trash    | stays | stays |
+| private message           | stays | stays   | trash    | stays | stays |
+| being fetched             | stays | stays   | trash    | -     | stays |
 """
 
 # These doubts end with a retraction, which is then that of the last reference.
@@ -78,28 +74,30 @@ def when_sure(row, cause, kind, policy):
 
 
 def expected(row, cause, kind, policy):
+    """Return the outcomes that are right."""
     doubts, doubt = cells(IN_DOUBT), row.removeprefix("after: ")
     if doubt not in doubts:
-        return when_sure(row, cause, kind, policy)
-    effect = doubts.get(f"{doubt} / {cause}", doubts[doubt])[kind]
+        return [when_sure(row, cause, kind, policy)]
+    effect, outcome = doubts[doubt][kind], when_sure("sure", cause, kind, policy)
     if effect == "-":
-        return when_sure("sure", cause, kind, policy)
+        return [outcome]
     if row != doubt:
-        return when_sure("sure", ENDS_WITH.get(doubt, cause), kind, policy)
-    outcome = when_sure("sure", cause, kind, policy)
+        return [when_sure("sure", ENDS_WITH.get(doubt, cause), kind, policy)]
     if effect == "stays" or outcome == "served":
-        return "served"
-    return "trash" if effect == "trash" or outcome == "trash" else "served"
+        return ["served"]
+    # A mirror that is in doubt may not have noticed an expiry yet.
+    return ["trash", "served"] if cause == "expired" else ["trash"]
 
 
 def check(stage):
     wrong = [
-        f"{row} / {cause}: {kind} with {policy} is {seen}, not {wanted}"
+        f"{row} / {cause}: {kind} with {policy} is {seen}, not {' or '.join(wanted)}"
         for (row, cause, kind, policy), seen in stage.seen.items()
-        if seen != (wanted := expected(row, cause, kind, policy))
+        if seen not in (wanted := expected(row, cause, kind, policy))
     ]
     assert stage.seen
-    assert not wrong, "\n".join(wrong)
+    if wrong:
+        pytest.fail("\n".join(wrong))
 
 
 @table(
