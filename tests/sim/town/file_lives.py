@@ -85,6 +85,7 @@ class FileLife:
             self.fills_or_frees_a_disk: 2,
         }
         for _ in range(rounds):
+            await self.shares(self.rng.choice(self.members))  # Most events need a file.
             for event in self.rng.choices(list(events), list(events.values()), k=EVENTS):
                 if online := [one for one in self.members if one.sidecar]:
                     await event(self.rng.choice(online))
