@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from kukuri_sidecar.proto.pins import Cause, Facts, PinKind
+from kukuri_sidecar.proto.pins import Cause, Facts, Fate, PinKind, fate_of
 from kukuri_sidecar.rooms.blobs.records import Pin
 from kukuri_sidecar.rooms.blobs.store import Store
 from kukuri_sidecar.rooms.room_files.constants import SPARES_TRASH
@@ -13,6 +13,7 @@ from kukuri_sidecar.rooms.room_files.index import Index
 from kukuri_sidecar.rooms.room_files.mentions import Ending, Retracted
 from kukuri_sidecar.rooms.room_files.references import References
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash
+from kukuri_sidecar.wire.room_files import name_of
 
 _TIMED = (PinKind.HOSTS, PinKind.SPARE)
 _RETRACTIONS = {
@@ -34,6 +35,12 @@ class Candidate(NamedTuple):
     def hash(self) -> BlobHash:
         """The file's hash, unless it is sealed."""
         return BlobHash(self.name[:ID_BYTES])
+
+    @property
+    def listed_as(self) -> list[bytes]:
+        """The names that the index may have for it."""
+        is_hash = len(self.name) == ID_BYTES
+        return [name_of(self.hash, is_collection=one) for one in (False, True)] if is_hash else [self.name]
 
 
 def facts_of(pin: Pin, ending: Ending | None, is_overdue: bool | None) -> Facts:
@@ -85,10 +92,7 @@ async def tidy_trash(index: Index, store: Store, room: References) -> None:
 async def in_store(
     index: Index, store: Store, room: References, hashes: Collection[BlobHash]
 ) -> list[Candidate]:
-    """Return the room's pins of these files. Raises StorageError.
-
-    A mirror's pin is the index's to judge, which does not notice an expiry.
-    """
+    """Return the room's pins of these files. Raises StorageError."""
     topic = room.topic.topic_id.hex()
     partials = {(one, pin) for one, pin in store.partial_pins() if pin.topic == topic}
     pins = {one: list(_pins_of(store, one, topic, partials)) for one in hashes}
@@ -105,12 +109,11 @@ async def in_store(
     for one, some in pins.items():
         ending = endings.get(one)
         for pin, is_partial in some:
-            time = times[PinKind.SPARE if pin.kind is PinKind.SPARE else PinKind.HOSTS].get(one)
+            time = next((times[kind].get(one) for kind in _TIMED if pin.kind in kind), None)
             facts = facts_of(pin, ending, time)._replace(
                 is_private=store.is_encrypted(one), is_partial=is_partial
             )
-            is_expired_cache = facts.cause is Cause.EXPIRED and not (pin.is_trashed or is_partial)
-            if pin.kind is not PinKind.MIRRORED or is_expired_cache:
+            if pin.kind is not PinKind.MIRRORED or (room.listing and _is_missed_by_index(facts)):
                 found.append(Candidate(one, facts, bool(ending and ending.is_draft)))
     return found
 
@@ -119,6 +122,11 @@ def overdue_in_index(trash: Mapping[bytes, bool], kind: PinKind) -> list[Candida
     """Return the pins of a keeper or a mirror whose time in the index's trash is up, which can be no time."""
     facts = Facts(kind, Cause.REPLACED, is_trashed=True, is_overdue=True)
     return [Candidate(name, facts) for name, is_overdue in trash.items() if is_overdue]
+
+
+def _is_missed_by_index(mirrored: Facts) -> bool:
+    """The index notices neither an expiry, nor the end of a hidden or received reference."""
+    return fate_of(mirrored) is Fate.DELETE if mirrored.is_trashed else mirrored.cause is Cause.EXPIRED
 
 
 def _pins_of(

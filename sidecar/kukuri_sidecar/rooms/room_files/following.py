@@ -34,7 +34,7 @@ class Following:
         self.rooms: dict[TopicId, References] = {}
         self.lock = anyio.Lock()
         self.news = Bell()
-        self.on_followed: Signal[[References]] = Signal()  # At each join of a room that has mentions.
+        self.on_followed: Signal[[References]] = Signal()  # At each join of a room that is followed.
         self.on_saved: Signal[[set[BlobHash], set[BlobHash]]] = Signal()  # The files named, and unnamed.
         self._index, self._blobs, self._groups, self._joined = index, blobs, groups, joined
         self._changed: dict[TopicId, None] = {}  # The rooms that may have work; the others are not looked at.
@@ -48,8 +48,10 @@ class Following:
 
     def apply(self, topic: Topic) -> None:
         """Follow a join."""
-        if self._follows_all or ((room := self.rooms.get(topic.topic_id)) and room.has_mentions):
+        if self._follows_all:
             self.follow(topic)
+        if topic.topic_id in self.rooms:
+            self.on_followed(self._room(topic))
 
     def follow(self, topic: Topic) -> References | None:
         """Keep the mentions of a joined or paused topic, unless we cannot read it or it stores nothing."""
@@ -69,6 +71,7 @@ class Following:
     def list_for(self, topic: Topic, listing: Listing) -> References:
         """Pass a topic's references to its mirror, or to those who tell keepers."""
         (room := self._room(topic)).list_for(listing)
+        self.on_followed(room)
         return room
 
     def end_listing(self, topic_id: TopicId) -> None:

@@ -134,7 +134,7 @@ class GarbageCollector:
         topic, now = room.topic, anyio.current_time()
         is_freed = topic.settings.free_files == "expired"
         if is_all:
-            is_freed |= any(
+            is_freed |= bool(agenda.cached_trash) or any(
                 held.has(topic.topic_id.hex(), PinKind.SPARE) for _, held in self._store.records()
             )
         if not (is_freed and room.is_saved):
@@ -273,6 +273,11 @@ class GarbageCollector:
             last = one.name
             if step is Step.RESTORE:
                 await self._restore(room, one)
+            elif (
+                step is Step.WAIT and one.facts.kind in PinKind.CACHED and Doubt.NAMED_ELSEWHERE in plan[one]
+            ):
+                # What ends the other reference decides anew whether it gets its time in the trash.
+                await self._index.run(self._index.trash.renew, room.topic.topic_id, one.name)
             elif step is Step.WAIT:
                 waiting += [] if plan[one] & _LASTING else [one.name]
             elif step in _GOING and not await self._remove(room, one, step, need):
@@ -286,10 +291,10 @@ class GarbageCollector:
             return False
         if kind in PinKind.CACHED:
             if step is Step.TRASH:
-                await index.run(index.give_up, topic.topic_id, one.hash)
+                await index.run(index.give_up, topic.topic_id, one.listed_as)
                 self._following.wake(topic.topic_id)
             else:
-                await fetcher.remove(site, await index.run(index.discard, topic.topic_id, [one.name]))
+                await fetcher.remove(site, await index.run(index.discard, topic.topic_id, one.listed_as))
             return True
         store, run, topic_hex = self._store, site.blobs.transfers.thread.run, topic.topic_id.hex()
         kinds = PinKind.SPARE if kind is PinKind.SPARE else PinKind.HOSTS
@@ -339,7 +344,8 @@ class GarbageCollector:
 
     def _followed(self, room: References) -> None:
         self._agenda(room).all_at = -inf
-        if not self._has_store:  # A node that only keeps sealed files, or tells keepers, loads no store.
+        # A node that only keeps sealed files, or tells keepers, loads no store.
+        if room.has_mentions and not self._has_store:
             self._has_store, transfers = True, self._site.blobs.transfers
             self._site.blobs.on_available.connect(self._obtained)
             transfers.on_added.connect(self._added)

@@ -28,7 +28,7 @@ from kukuri_sidecar.rooms.room_files.scanner import Cursors, Found
 from kukuri_sidecar.rooms.room_files.space import UNLIMITED, Space
 from kukuri_sidecar.rooms.room_files.trash import TABLE, Trash
 from kukuri_sidecar.wire.history import time_of
-from kukuri_sidecar.wire.ids import BlobHash, EndpointId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.room_files import (
     ENTRY,
     MAX_NAMES,
@@ -36,7 +36,6 @@ from kukuri_sidecar.wire.room_files import (
     MESSAGE,
     NAME_BYTES,
     Status,
-    name_of,
 )
 
 MAX_FILES = 20_000  # Each file takes at least this fraction of a quota, which bounds their number.
@@ -314,9 +313,9 @@ class Index:
             self._delete(*one)
         return gone
 
-    def give_up(self, topic: TopicId, blob_hash: BlobHash) -> None:
-        """Put a held file into the trash whose messages have expired."""
-        for name in (name_of(blob_hash, is_collection=one) for one in (False, True)):
+    def give_up(self, topic: TopicId, names: Iterable[bytes]) -> None:
+        """Put held files into the trash whose messages have expired."""
+        for name in names:
             if self.status(topic, name) is Status.HELD:
                 self._sql("DELETE FROM refs WHERE topic = ? AND name = ?", topic, name)
                 self.trash.put(topic, name)

@@ -29,6 +29,11 @@ class Trash:
         self._sql("REPLACE INTO trash VALUES (?, ?, ?, ?)", room, name, left_ms, self._wall_ms())
         self.changes += 1
 
+    def renew(self, room: bytes, name: bytes) -> None:
+        """Begin a file's time anew, if it is still there."""
+        if self.has(room, name):
+            self.put(room, name)
+
     def has(self, room: bytes, name: bytes) -> bool:
         """Return whether a file is in the trash."""
         return bool(self._sql("SELECT 1 FROM trash WHERE room = ? AND name = ?", room, name))
