@@ -269,6 +269,19 @@ async def test_a_download_resumes_after_a_kill(tmp_path, killed):
     assert hash_of(tmp_path / "b") == added["hash"]
 
 
+async def test_a_download_gives_up_its_room_by_the_time_that_its_cancellation_is_answered(tmp_path):
+    small = {"limits": {"blob_store_bytes": 50_000_000}}
+    async with node(config=capped(4_000_000)) as provider, node(config=small) as getter:
+        added, photo = await add(provider, tmp_path / "a", 45_000_000), random_file(tmp_path / "b", 8_000_000)
+        call = await getter.send("blob.get", ticket=added["ticket"])
+        await progress_beyond(getter, 600_000)
+        await refused(getter, "limit_reached", "blob.add", path=str(photo), copy=True)
+        await getter.send_raw(b'{"jsonrpc":"2.0","method":"$/cancelRequest","params":{"id":%d}}\n' % call)
+        await refusal(getter, "cancelled", call)
+        await getter.call("blob.add", path=str(photo), copy=True)
+        assert sorted(await states(getter)) == ["complete", "partial"]
+
+
 @pytest.mark.parametrize("damaged", ["part", "part.tree"])
 @pytest.mark.long
 async def test_a_cancelled_download_resumes_even_if_its_files_were_damaged(tmp_path, damaged):

@@ -15,6 +15,8 @@ from e2e.hosts import refused, until
 from e2e.kept_files import add, erases, fetch, listed, naming, plain_in, share, share_private
 from e2e.private_messages import person, stores, whisper
 from kits.blob_kit import hash_of, random_file
+from kits.named_rows import table
+from kits.sealing_kit import KEY
 from kukuri_sidecar.wire.private_files import PIECE_BYTES, split_ticket
 from life.key_search import open_file
 from peers.sidecar import named, node
@@ -203,6 +205,39 @@ async def test_the_next_start_erases_what_a_crash_has_left_of_a_plain_copy(tmp_p
         path.write_bytes(content)
     async with node(data_dir=named(profile)):
         await erases(tmp_path, content)
+
+
+@table(
+    "is_sealed, is_killed",
+    {"sealed, exit": (True, False), "sealed, crash": (True, True), "not sealed": (False, False)},
+)
+async def test_a_sealed_profile_keeps_no_plain_copy_between_runs(tmp_path, is_sealed, is_killed):
+    content, passed_on, picture = (os.urandom(100) for _ in range(3))
+    profile, saved = tmp_path / "ada", tmp_path / "saved"
+    options = {"data_dir": named(profile)} | ({"storage_key_hex": KEY.hex()} if is_sealed else {})
+    async with node(**options) as ada:
+        to = await person(ada, topic := await create(ada))
+        file, other = [await share_private(ada, topic, to, one) for one in (content, passed_on)]
+        for how in ({"extension": "jpg"}, {"extension": "png"}, {"path": named(saved)}):
+            await ada.call("blob.get", topic_id=topic, ticket=file["ticket"], **how)
+        copies = [
+            (await ada.call("blob.get", topic_id=topic, ticket=one["ticket"], extension="jpg"))["path"]
+            for one in (other, await share(ada, topic, picture))
+        ]
+        await ada.call("blob.add", path=copies[0], copy=False)  # It is now a path of the host's.
+        if is_killed:
+            ada.process.kill()
+            await ada.process.wait()
+    assert len(plain_in(profile, content)) == (0 if is_sealed and not is_killed else 2)
+    async with node(**options) as ada:
+        if is_sealed:
+            await erases(profile, content)
+        assert [await anyio.Path(one).read_bytes() for one in (saved, *copies)] == [
+            content,
+            passed_on,
+            picture,
+        ]
+        assert await fetch(ada, topic, file) == content
 
 
 @pytest.mark.slow

@@ -1,6 +1,6 @@
 """A `blob.get` with `wait` notices the return of a holder that the host has named. All times are virtual."""
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from types import SimpleNamespace
 
 import anyio
@@ -41,7 +41,9 @@ async def pair(rng, monkeypatch):
 
 @asynccontextmanager
 async def waiting(node, holder, *, by_ticket=True, timeout_s=30.0):
-    thread = SimpleNamespace(store=SimpleNamespace(held={}), loaded=anyio.lowlevel.checkpoint)
+    thread = SimpleNamespace(
+        store=SimpleNamespace(held={}), loaded=anyio.lowlevel.checkpoint, claiming=nullcontext
+    )
     wanted = Wanted(
         hash=BlobHash(bytes(32)),
         ticket_peer=holder.hint if by_ticket else None,

@@ -18,12 +18,13 @@ from kukuri_sidecar.node.storage.sqlite_file import connect_read_only
 from kukuri_sidecar.node.storage.sqlite_library import sqlite3
 from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs.blobs import FOLDER
+from kukuri_sidecar.rooms.blobs.files import bytes_at
 from kukuri_sidecar.rooms.blobs.store import Store
 from kukuri_sidecar.rooms.groups.names import log_name
 from kukuri_sidecar.rooms.persistence.memory import Memory
 from kukuri_sidecar.rooms.room_files.constants import INDEX_FILE, SEALED_FOLDER
 from kukuri_sidecar.rooms.room_files.index import Index, cached_bytes, wanted_files
-from kukuri_sidecar.rooms.room_files.shelves import bytes_at, sealed_files, sealed_folder
+from kukuri_sidecar.rooms.room_files.shelves import sealed_files, sealed_folder
 from kukuri_sidecar.wire.ids import BlobHash, TopicId
 
 _TOPIC_FILE = re.compile(

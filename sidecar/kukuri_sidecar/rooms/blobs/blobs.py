@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
+from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import Fill, NodeContext, Service, Signal
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.rooms.blobs.constants import (
     ALPN,
+    HAS_PRIVATE,
     MAX_BLOBS,
     MAX_DOWNLOADS,
     MAX_DRAFTS,
@@ -51,6 +54,7 @@ class Blobs(Service):
         self._peers = peers
         self._topics = topics
         self._folder = profile.path / FOLDER if profile else None
+        self._is_sealed = bool(profile and profile.storage_key)
         self._transfers: Transfers | None = None
         self._has_folder: bool | None = None  # at the start
         self._inherited: Path | None = None
@@ -72,6 +76,7 @@ class Blobs(Service):
                 self._tasks,
                 self.on_available,
                 self.on_used,
+                is_sealed=self._is_sealed,
             )
         return self._transfers
 
@@ -97,6 +102,8 @@ class Blobs(Service):
                 for stream in early:
                     self._on_stream(stream)
                 task_status.started()
+                if self._is_sealed:
+                    await self._erase_plain()
                 await anyio.sleep(FIRST_SWEEP_S)
                 while True:
                     if await self.has_store():
@@ -140,6 +147,12 @@ class Blobs(Service):
             "the peers that are asked for a file learn its hash"
         )
         return [line] if self._transfers else []
+
+    async def _erase_plain(self) -> None:
+        """Loading erases the plain copies that a crash has left, which an early exit must not skip."""
+        with anyio.CancelScope(shield=True), suppress(OSError, SidecarError):  # The next use tries again.
+            if self._folder and await anyio.Path(self._folder / HAS_PRIVATE).is_dir():
+                await self.transfers.loaded()
 
     def _accept(self, connection: Connection) -> Channel:
         from kukuri_sidecar.rooms.blobs.streams import Channel

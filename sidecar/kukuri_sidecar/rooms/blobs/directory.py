@@ -7,7 +7,7 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -91,12 +91,13 @@ class Directory:
                 else:
                     file.unlink()
 
-    def erase_plain(self) -> None:
-        """Delete the plain copies of all private files."""
+    def erase_plain(self, kept: Container[str] = ()) -> None:
+        """Delete the plain copies of all private files, except those whose names are ``kept``."""
         private = {one.hex() for one, held in self._held.items() if held.is_encrypted}
         if private and self._folder:
             with suppress(OSError):
-                aliases.delete(aliases.all_in(self._folder, lambda one: one.name[:_HEX_CHARS] not in private))
+                copies = aliases.all_in(self._folder, lambda one: one.name[:_HEX_CHARS] not in private)
+                aliases.delete(one for one in copies if one.name not in kept)
 
     def hand_on(self) -> Path | None:
         """Return a temporary folder, if there is one yet, which ``close`` then leaves to its next owner."""

@@ -18,6 +18,7 @@ from kukuri_sidecar.errors import DiskFull, FileError, FileExists, SourceChanged
 from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.storage.profile import with_retries
 from kukuri_sidecar.rooms.blobs.cv_stack import right_edge
+from kukuri_sidecar.rooms.blobs.long_paths import LONG_CHARS, extended
 from kukuri_sidecar.rooms.blobs.web_mark import mark_as_downloaded
 from kukuri_sidecar.wire.bao import GROUP_BYTES, GROUP_CHUNKS, Node, pair_offset, tree_of
 from kukuri_sidecar.wire.chaining_values import CHUNK_BYTES, PAIR_BYTES, VALUE_BYTES, chunk_values
@@ -76,17 +77,34 @@ def hash_of(path: Path) -> bytes:
     return hasher.digest()
 
 
+def bytes_at(path: Path) -> int:
+    """Return the size of a file, or of all in a folder; 0 if it has gone."""
+    try:
+        is_folder = path.is_dir() and not path.is_symlink()
+        return (
+            sum(map(bytes_at, Path(extended(path, LONG_CHARS)).iterdir()))
+            if is_folder
+            else path.lstat().st_size
+        )
+    except OSError:
+        return 0
+
+
+def free_bytes(folder: Path) -> int:
+    """Return the free space of a folder's disk; 0 also if it is unknown."""
+    try:
+        return shutil.disk_usage(folder).free
+    except OSError:
+        return 0
+
+
 def require_space(folder: Path, size: int) -> None:
     """Raise DiskFull if the folder's disk is known to lack ``size`` bytes."""
-    try:
-        free = shutil.disk_usage(folder).free
-    except OSError:
-        return
-    if 0 < free < size:  # Some network and FUSE file systems always report 0.
+    if 0 < (free := free_bytes(folder)) < size:  # Some network and FUSE file systems always report 0.
         error = DiskFull(
             f"the disk lacks {size - free} bytes for this file: free some space, then call again"
         )
-        error.lacking_bytes = size - free
+        error.lacking_bytes, error.folder = size - free, str(folder)
         raise error
 
 

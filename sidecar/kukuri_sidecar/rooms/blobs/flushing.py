@@ -19,15 +19,18 @@ def flush(store: Store, blob_hash: BlobHash) -> None:
     """Flush the data, the tree and the record, with their names. Raises SourceChanged and OSError."""
     if (folder := store.folders.held.get(blob_hash)) and (place := store.intact_folder(folder)):
         files, folders = _files_of(folder, place), _folders_of(folder, place)
+        flushed = folder.flushed_files(place)
     elif not folder and (held := store.intact(blob_hash)):
         record = store.directory.file(f"{blob_hash.hex()}.json")
         trees = [record.with_suffix(TREE_SUFFIX)] if store.has_tree(blob_hash) else []
-        files, folders = iter([store.path_of(blob_hash, held), *trees, record]), []
+        files, folders = iter([data := store.path_of(blob_hash, held), *trees, record]), []
+        # The store flushes its data as it takes it, and on Windows the record's flush also saves that name.
+        flushed = {data} if held.path is None or held.files[0] in held.flushed else set()
     else:
         raise SourceChanged("the file has changed: add it again")
     if not store.directory.is_temporary:
         top = store.directory.file("")
-        sync_all(files, [*folders, top, top.parent])
+        sync_all(files, [*folders, top, top.parent], flushed)
 
 
 def _files_of(folder: Folder, place: Place) -> Iterator[Path]:

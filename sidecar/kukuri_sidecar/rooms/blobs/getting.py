@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from kukuri_sidecar.errors import BlobCorrupt, BlobTooLarge, DiskFull, FileError, LimitReached, UnknownBlob
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.storage.durable import sync_ahead, sync_file
 from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.node.topics.topics import Topics
@@ -44,6 +45,7 @@ from kukuri_sidecar.rooms.blobs.partial import InMemory, Partial, partial_path
 from kukuri_sidecar.rooms.blobs.progress import Progress
 from kukuri_sidecar.rooms.blobs.providers import Providers
 from kukuri_sidecar.rooms.blobs.records import EVERYBODY, Held, Unfinished, Use
+from kukuri_sidecar.rooms.blobs.reservations import Claim
 from kukuri_sidecar.rooms.blobs.search import Found, Search
 from kukuri_sidecar.rooms.blobs.store_thread import StoreThread
 from kukuri_sidecar.rooms.blobs.wanted import Got, Wanted
@@ -68,6 +70,7 @@ class _Call:
     def __init__(self, wanted: Wanted, use: Use) -> None:
         self.wanted = wanted
         self.use = use
+        self.claim = Claim()
         self.scope = anyio.CancelScope()
         self.searching = anyio.CancelScope()
         self.search: Search | None = None
@@ -106,7 +109,8 @@ class Getting:
         calls.append(call)
         try:
             with call.scope, typed_errors("write"), watching_marks() as lost:
-                got = await self._get(call, keys)
+                async with self._thread.claiming(call.claim):
+                    got = await self._get(call, keys)
                 if not (wanted.target or wanted.is_cache):
                     got = replace(got, path=await hand_out(self._thread, wanted, got.path))
                 if lost.is_set() and not self._has_lost_a_mark:
@@ -168,7 +172,7 @@ class Getting:
         if wanted.is_collection:
             call.search = self._search(wanted, keys)
             return await self._folders.get(
-                wanted, use, call.search, self._channels, self._windows, self._slots
+                wanted, use, call.claim, call.search, self._channels, self._windows, self._slots
             )
         lock = self._locks.setdefault(wanted.hash, anyio.Lock(fast_acquire=True))
         progress = Progress(
@@ -247,8 +251,10 @@ class Getting:
                     raise BlobCorrupt("the keeper has sent false data")
             if wanted.target:
                 await to_thread.run_sync(self._copy, wanted, Held(source.size, 0, str(file), (use.audience,)))
-            elif not use.is_cache:
-                await self._thread.require_room(wanted.hash, source.size, has_data=True)
+            else:
+                await to_thread.run_sync(sync_file, file)  # All data in the store is flushed.
+                if not use.is_cache:
+                    await self._thread.require_room(wanted.hash, source.size, has_data=True)
             is_served = await self._record(wanted, use, source.size, local)
         return Got(wanted.target or self._store.data_file(wanted.hash), source.size, source.size, is_served)
 
@@ -301,7 +307,9 @@ class Getting:
                 is_served = await self._save_small(small, path, wanted, use)
                 return Got(target, size, download.received_bytes, is_served)
             since = anyio.current_time()
-            opened = stack.enter_context(closing(await thread.run(self._open, path, size, wanted, use)))
+            opened = stack.enter_context(
+                closing(await thread.run(self._open, path, size, wanted, use, call.claim))
+            )
             stack.callback(self._growing.pop, opened)
             await opened.go_on_at(opened.written)
             search.excuse(since)
@@ -347,11 +355,12 @@ class Getting:
             is_served = await self._record(wanted, use, small.size, _Local(path, None))
         return is_served
 
-    def _open(self, path: Path, size: int, wanted: Wanted, use: Use) -> Partial:
+    def _open(self, path: Path, size: int, wanted: Wanted, use: Use, claim: Claim) -> Partial:
         """Open the partial file, if the store and the disk have room for it. This blocks."""
-        store, begun = self._store, self._store.unfinished.get(str(path))
+        store = self._store
+        store.reservations.claim(path, claim)
         if not (wanted.target or use.is_cache):
-            store.require_room(wanted.hash, size, has_data=begun is None or begun.is_cache)
+            store.require_room(wanted.hash, size, has_data=True, part=path)
         with typed_errors("write"):
             device = path.parent.stat().st_dev
             promised = sum(one.size - one.written for one, at in self._growing.copy().items() if at == device)
@@ -367,15 +376,18 @@ class Getting:
 
     async def _record(self, wanted: Wanted, use: Use, size: int, download: Partial | _Local | None) -> bool:
         """Return whether the blob is served from now on. A file that the host can use is never an error."""
+        is_flushed = wanted.target is not None and await to_thread.run_sync(sync_ahead, [wanted.target])
         try:
-            return await self._thread.run(self._keep, wanted, use, size, download)
+            return await self._thread.run(self._keep, wanted, use, size, download, is_flushed)
         except (DiskFull, FileError, LimitReached) as exc:
             if download and not wanted.target:
                 raise
             _log.warning("a fetched file is not served on: %s", exc.message)
             return False
 
-    def _keep(self, wanted: Wanted, use: Use, size: int, download: Partial | _Local | None) -> bool:
+    def _keep(
+        self, wanted: Wanted, use: Use, size: int, download: Partial | _Local | None, is_flushed: bool = False
+    ) -> bool:
         store, blob_hash = self._store, wanted.hash
         before = store.held.get(blob_hash)
         if not (before or download):
@@ -387,7 +399,7 @@ class Getting:
         tree = download.tree_path if download else None
         if wanted.target:
             store.require_room(blob_hash, size, has_data=False)
-            store.keep(blob_hash, size, use, host_file(wanted.target), tree)
+            store.keep(blob_hash, size, use, host_file(wanted.target), tree, is_flushed=is_flushed)
         elif download:
             put_in_place(
                 download.path, store.directory.make_way(store.data_file(blob_hash).name), overwrite=True

@@ -74,6 +74,7 @@ class Held(Struct, frozen=True, gc=False):
     # The days in the trash of a room that was left, and when they were counted.
     left_days: tuple[int, int] | None = None
     is_encrypted: bool = False  # It is a private file, whose copies are plain text.
+    flushed: tuple[HostFile, ...] = ()  # Those of the host's files that are known to be on the disk itself.
 
     def has(self, topic: str | None, kinds: PinKind = PinKind.ANY) -> bool:
         """Return whether it has a pin of one of these kinds, in this topic or with None in any."""
@@ -126,7 +127,7 @@ class Held(Struct, frozen=True, gc=False):
     def with_file(self, file: HostFile | None) -> Held:
         """Return the record with ``file`` as its latest file; None: with its data in the store."""
         if file is None:
-            return replace(self, path=None, changed_ns=0, earlier_files=())
+            return replace(self, path=None, changed_ns=0, earlier_files=(), flushed=())
         earlier = tuple(one for one in self.files if one.path != file.path)[: MAX_PATHS - 1]
         return replace(
             self,
@@ -134,6 +135,7 @@ class Held(Struct, frozen=True, gc=False):
             modified_ns=file.modified_ns,
             changed_ns=file.changed_ns,
             earlier_files=earlier,
+            flushed=tuple(one for one in self.flushed if one in (file, *earlier)),
         )
 
     def without(self, goes: Callable[[Pin], bool]) -> Held | None:
@@ -167,6 +169,7 @@ class Held(Struct, frozen=True, gc=False):
             added_in=tuple(self.topics(PinKind.ADDED)),
             spare_in=tuple(self.topics(PinKind.SPARE)),
             trashed_spare_in=tuple(pin.topic for pin in trashed if pin.kind is PinKind.SPARE),
+            flushed=self.flushed,
         )
 
 
@@ -187,6 +190,7 @@ class Stored(Struct, frozen=True, omit_defaults=True, gc=False):
     added_in: _Topics = ()
     spare_in: _Topics = ()
     trashed_spare_in: _Topics = ()
+    flushed: tuple[HostFile, ...] = ()
 
     def __post_init__(self) -> None:
         if not self.audiences:
@@ -198,7 +202,7 @@ class Stored(Struct, frozen=True, omit_defaults=True, gc=False):
         audiences, pins = _read_pins(self.audiences, lists, self.trashed, self.trashed_spare_in)
         return Held(
             *(self.size, self.modified_ns, self.path, audiences, pins),
-            *(self.changed_ns, self.earlier_files, self.left_days, self.is_encrypted),
+            *(self.changed_ns, self.earlier_files, self.left_days, self.is_encrypted, self.flushed),
         )
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Container
-from contextlib import ExitStack
+from collections.abc import AsyncIterator, Awaitable, Callable, Container
+from contextlib import ExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -14,9 +14,13 @@ from anyio import to_thread
 
 from kukuri_sidecar.errors import DiskFull, LimitReached, SidecarError
 from kukuri_sidecar.net.clock import WallMs
-from kukuri_sidecar.rooms.blobs.files import typed_errors
+from kukuri_sidecar.rooms.blobs.files import bytes_at, free_bytes, typed_errors
+from kukuri_sidecar.rooms.blobs.reservations import Claim
 from kukuri_sidecar.rooms.blobs.store import Need, Store
+from kukuri_sidecar.rooms.blobs.wanted import Wanted
 from kukuri_sidecar.wire.ids import BlobHash
+
+ENDING_S = 1.0  # Ours: a cancelled call has at most one write to finish.
 
 _T = TypeVar("_T")
 _log = logging.getLogger(__name__)
@@ -28,6 +32,7 @@ class StoreThread:
     def __init__(self, store: Store, wall_ms: WallMs) -> None:
         self.store = store
         self.make_room: Callable[[Need], Awaitable[bool]] = self._from_trash  # It says whether any file went.
+        self.ending: dict[anyio.Event, None] = {}  # The ends of cancelled calls, which may still have room.
         self._wall_ms = wall_ms
         self._limiter = anyio.CapacityLimiter(1)
 
@@ -52,21 +57,48 @@ class StoreThread:
                 with typed_errors("store"):
                     return await to_thread.run_sync(attempt, limiter=self._limiter)
             except LimitReached:
-                if need:
+                if await self.settle():
+                    continue
+                if need and not await self.run(self.store.free_parts, need):
                     await self.make_room(need)
                 if self.store.releases == releases:
                     raise
 
-    async def with_disk_space(self, work: Callable[[], Awaitable[_T]]) -> _T:
-        """Run ``work`` once more if it finds the store's disk full and files give way."""
-        try:
-            return await work()
-        except DiskFull as exc:
-            if not await self.make_room(
-                Need("blob_store_bytes", 0, self.store.used_bytes - exc.lacking_bytes)
-            ):
-                raise
+    async def with_disk_space(
+        self, work: Callable[[], Awaitable[_T]], subject: Wanted | Path | None = None
+    ) -> _T:
+        """Run ``work`` again if it finds its disk full and files give way. It fetches or adds ``subject``."""
+        for _ in range(2):  # If the disk does not say how much it lacks, idle parts may not have been enough.
+            try:
+                return await work()
+            except DiskFull as exc:
+                await self.settle()
+                need = await self.run(self._need_of_disk, exc.lacking_bytes, exc.folder, subject)
+                is_for_store = not (isinstance(subject, Wanted) and subject.target)
+                if not (
+                    await self.run(self.store.free_parts, need)
+                    or (is_for_store and await self.make_room(need))
+                ):
+                    raise
         return await work()
+
+    @asynccontextmanager
+    async def claiming(self, claim: Claim) -> AsyncIterator[Claim]:
+        """Hold the claim of a call, whose partial files are idle afterwards."""
+        try:
+            yield claim
+        finally:
+            if claim:
+                with anyio.CancelScope(shield=True):
+                    await self.run(self.store.reservations.release, claim)
+
+    async def settle(self) -> bool:
+        """Wait a moment for cancelled calls to give up their room; return whether one has ended."""
+        ending = [one for one in self.ending if not one.is_set()]
+        with anyio.move_on_after(ENDING_S):
+            for one in ending:
+                await one.wait()
+        return any(one.is_set() for one in ending)
 
     async def loaded(self) -> Store:
         """Return the store, with its records read."""
@@ -93,6 +125,21 @@ class StoreThread:
         path = await self.run(self.store.directory.scratch)
         stack.callback(path.unlink, missing_ok=True)
         return path
+
+    def _need_of_disk(self, lacking: int, where: str, subject: Wanted | Path | None) -> Need:
+        """A write that has failed says neither where nor by how much. This blocks."""
+        store, wanted = self.store, subject if isinstance(subject, Wanted) else None
+        own = wanted.hash.hex() if wanted else None
+        folder = wanted.target.parent if wanted and wanted.target else store.directory.file("")
+        folder = Path(where) if where else folder
+        parts = store.reservations.idle_on_disk(folder, own)
+        if not lacking:
+            rests = [
+                one.size - bytes_at(Path(path)) for path, one in store.unfinished.items() if one.hash == own
+            ]
+            size = bytes_at(subject) if isinstance(subject, Path) else min(rests, default=0)
+            lacking = max(size - free_bytes(folder), 1 if parts else 0)
+        return Need("blob_store_bytes", 0, store.used_bytes - lacking, parts)
 
     async def _from_trash(self, need: Need) -> bool:
         releases = self.store.releases

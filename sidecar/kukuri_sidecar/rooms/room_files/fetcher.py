@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from functools import partial
 from math import inf
 
 import anyio
 from anyio.abc import TaskGroup
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import DiskFull, FileError, SidecarError
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.rooms.room_files.index import File, Gone, Quota
+from kukuri_sidecar.rooms.room_files.index import MAX_FILES, File, Gone, Quota
 from kukuri_sidecar.rooms.room_files.shelves import CacheShelf, SealedShelf, Site
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.room_files import NAME_BYTES, Status
@@ -21,6 +21,7 @@ from kukuri_sidecar.wire.room_files import NAME_BYTES, Status
 FAILED_PAUSE_S = 0.25  # Thousands of files that nobody has must not keep the members busy.
 PARALLEL_AUTHORS = 6  # Fewer than the fetches of all topics, so that one topic cannot hold up the others.
 DISK_POLL_S = 600.0  # An active topic looks so often whether a tight disk has room for dropped files again.
+FULL_POLL_S = 30.0  # Ours: so often a topic looks at the free space while a file waits for it.
 
 _log = logging.getLogger(__name__)
 
@@ -39,6 +40,10 @@ class Fetcher:
         self._running: dict[File, EndpointId | None] = {}  # with a neighbour that has come meanwhile
         self._paused_until, self._refit_at = -inf, inf
         self._is_refit_due = False  # Whether ``_refit_at`` wakes us; otherwise it waits for other work.
+        # At how many free bytes a dropped file fits, and each that has met a full disk is tried again.
+        self._free_for_dropped = inf
+        self._free_for: BoundedMap[bytes, float] = BoundedMap(MAX_FILES)
+        self._poll_at = inf
         self._news = Bell()
 
     def wake(self, neighbor: EndpointId | None = None) -> None:
@@ -79,6 +84,8 @@ class Fetcher:
             await anyio.sleep_until(self._paused_until)
             self._news.clear()
             newcomers, self._newcomers = self._newcomers, {}
+            if anyio.current_time() >= self._poll_at:
+                await self._poll_disk()
             if self.is_unfit or anyio.current_time() >= self._refit_at:
                 self.is_unfit = False
                 self._is_refit_due &= anyio.current_time() < self._refit_at
@@ -87,6 +94,14 @@ class Fetcher:
                 if not self._is_refit_due:
                     self._refit_at = anyio.current_time() + DISK_POLL_S if is_tight else inf
                 await remove(self._site, await index.run(index.fit, topic.topic_id, self.quota, space))
+                self._free_for_dropped = (
+                    await index.run(index.free_for_dropped, topic.topic_id, self.quota, space)
+                    if is_tight
+                    else inf
+                )
+            if self._poll_at == inf and (self._free_for or self._free_for_dropped < inf):
+                # All topics look at the same moments, so that the process wakes once for them.
+                self._poll_at = (anyio.current_time() // FULL_POLL_S + 1) * FULL_POLL_S
             known, keepers = keepers, self._site.named_keepers(topic)
             if any(one in newcomers or one not in known for one in keepers):
                 await index.run(index.hurry_all, topic.topic_id)
@@ -100,15 +115,39 @@ class Fetcher:
                 self._running[file] = None
                 tasks.start_soon(self._fetch, file)
             else:
-                refit_at = self._refit_at if self._is_refit_due else inf
-                await self._news.wait(inf if wait_ms is None else wait_ms / 1000, deadline=refit_at)
+                deadline = min(self._poll_at, self._refit_at if self._is_refit_due else inf)
+                await self._news.wait(inf if wait_ms is None else wait_ms / 1000, deadline=deadline)
+
+    async def _poll_disk(self) -> None:
+        """Nothing announces that space has been freed."""
+        index, free = self._site.index, (await self._shelf.space(0)).free
+        self._poll_at = inf
+        names = [name for name, least in self._free_for.items() if least <= free]
+        is_unfit = self._free_for_dropped <= free and self._free_for_dropped < inf
+        if (names or is_unfit) and await self._shelf.can_write():
+            self.is_unfit |= is_unfit
+            await index.run(index.hurry_files, self._topic.topic_id, names)
+            for name in names:
+                self._free_for.pop(name, None)
 
     async def _fetch(self, file: File) -> None:
         index, topic_id, shelf = self._site.index, self._topic.topic_id, self._shelf
+        lacking = 0
+
+        async def admit(size: int, present: int) -> bool:
+            nonlocal lacking
+            lacking = size - present
+            return await self._admit(file, size, present)
+
+        self._free_for.pop(file.name, None)
         try:
             async with self._slots:
-                size = await shelf.fetch(self._topic, file, partial(self._admit, file))
+                size = await shelf.fetch(self._topic, file, admit)
         except SidecarError as exc:
+            if isinstance(exc, DiskFull):
+                space = await shelf.space(0)
+                if (free := space.free_for_retry(lacking, is_writable=await shelf.can_write())) < inf:
+                    self._free_for.add(file.name, free)
             if isinstance(exc, DiskFull | FileError):
                 _log.warning("a file of a topic cannot be kept: %s", exc.message)
             gone = await index.run(index.failed, topic_id, file.name, self.quota)
@@ -128,7 +167,7 @@ class Fetcher:
         index, space = self._site.index, await self._shelf.space(present)
         if size <= self.quota.size_bytes and space.shortage(size) > 0:
             _log.warning("the disk has less room than the quota of files, so fewer are kept")
-            self._refit_at = min(self._refit_at, anyio.current_time() + DISK_POLL_S)
+            self.refit_by(anyio.current_time() + FULL_POLL_S)
         return await index.run(index.admit, self._topic.topic_id, file.name, size, self.quota, space)
 
 

@@ -32,6 +32,7 @@ from kukuri_sidecar.rooms.blobs.files import require_space
 from kukuri_sidecar.rooms.blobs.partial import partial_path
 from kukuri_sidecar.rooms.blobs.progress import Progress
 from kukuri_sidecar.rooms.blobs.records import Unfinished
+from kukuri_sidecar.rooms.blobs.reservations import Claim
 from kukuri_sidecar.rooms.blobs.transfers import Transfers
 from kukuri_sidecar.rooms.blobs.wanted import Got, Wanted
 from kukuri_sidecar.rooms.room_files.questions import Answer, asking, statuses
@@ -173,7 +174,8 @@ class _Copy:
         if self._files is None:
             # A cancelled caller does not wait for this task, which therefore deletes what it is writing.
             with ExitStack() as stack:
-                self._files = await self._fetch(stack)
+                async with self._thread.claiming(Claim()) as claim:
+                    self._files = await self._fetch(stack, claim)
                 await anyio.lowlevel.checkpoint()
                 self._stack = stack.pop_all()
         whole, single = self._files
@@ -192,12 +194,13 @@ class _Copy:
         await to_thread.run_sync(cut)
         return single
 
-    async def _fetch(self, stack: ExitStack) -> tuple[Path, Path]:
+    async def _fetch(self, stack: ExitStack, claim: Claim) -> tuple[Path, Path]:
         wanted, sealing = self._wanted, Sealing(self._topic.access)
         name = name_of(wanted.hash, is_collection=wanted.is_collection)
         whole, single = [await self._thread.scratch(stack) for _ in range(2)]
         store = self._thread.store
         part = await self._thread.run(store.directory.file, _partial_name(self._topic, wanted))
+        await self._thread.run(store.reservations.claim, part, claim)
         present = await to_thread.run_sync(lambda: part.stat().st_size if part.exists() else 0)
         pieces = (present + self._omitted) // PIECE_BYTES
         async with asking(
@@ -228,9 +231,8 @@ class _Copy:
     def _open(self, part: Path, size: int) -> BinaryIO:
         """Record the partial file, so that it is listed, removed and expired like any other. This blocks."""
         wanted, store, topic = self._wanted, self._thread.store, self._topic.topic_id.hex()
-        is_begun = any(one.hash == wanted.hash.hex() for one in store.unfinished.values())
-        if not (wanted.target or wanted.is_cache or is_begun):
-            store.require_room(wanted.hash, size, has_data=True)
+        if not (wanted.target or wanted.is_cache):
+            store.require_room(wanted.hash, size, has_data=True, part=part)
         target, files = str(wanted.target) if wanted.target else None, 0 if wanted.is_collection else None
         store.note_partial(
             part, Unfinished(wanted.hash.hex(), size, target, topic, topic, wanted.is_cache, files)

@@ -10,6 +10,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
+from math import inf
 from typing import Any, NamedTuple, TypeVar
 
 import anyio
@@ -352,6 +353,11 @@ class Index:
         """Make all files due, as another keeper may have any of them."""
         self._sql(f"UPDATE files SET due = 0 WHERE status = {Status.WANTED} AND topic = ? AND due", topic)
 
+    def hurry_files(self, topic: TopicId, names: Iterable[bytes]) -> None:
+        """Make these files due."""
+        for name in names:
+            self._sql("UPDATE files SET due = 0 WHERE topic = ? AND name = ?", topic, name)
+
     def admit(self, topic: TopicId, name: bytes, size: int, quota: Quota, space: Space = UNLIMITED) -> bool:
         """Return whether a file is worth fetching, or else drop it. Raises DiskFull if it must wait."""
         size = min(size, _LARGEST_INTEGER)  # A peer can claim, and even prove, any size of 64 bits.
@@ -386,9 +392,7 @@ class Index:
     def fit(self, topic: TopicId, quota: Quota, space: Space = UNLIMITED) -> Gone:
         """Drop what exceeds the quota, and want the newest dropped files again that now have room."""
         gone = self._drop(self._displaced(topic, quota, 0, None, 0) or [])
-        free, spare = quota.size_bytes - sum(self._usage(topic, quota).values()), space.free - space.reserve
-        for _, _, size in self._trash_under(topic, quota):
-            free, spare = free + _cost(size, quota), spare + size
+        free, spare = self._unused(topic, quota, space)
         read = (
             f"SELECT name, size FROM files WHERE status = {Status.DROPPED} AND topic = ? ORDER BY time DESC"
         )
@@ -398,6 +402,22 @@ class Index:
                 self._set(topic, name, Status.WANTED)
                 self._sql("UPDATE files SET size = NULL WHERE topic = ? AND name = ?", topic, name)
         return gone + self._trim_begun(topic, quota)
+
+    def free_for_dropped(self, topic: TopicId, quota: Quota, space: Space) -> float:
+        """Return at how many free bytes ``fit`` wants a dropped file again; infinite if none would fit."""
+        read = f"SELECT min(size) FROM files WHERE status = {Status.DROPPED} AND topic = ?"
+        size: int | None = self._value(read, topic)
+        if size is None:
+            return inf
+        free, spare = self._unused(topic, quota, space)
+        return space.free + size - spare if _cost(size, quota) <= free else inf
+
+    def _unused(self, topic: TopicId, quota: Quota, space: Space) -> tuple[int, float]:
+        """Return the room in the quota and on the disk, were the trash empty."""
+        free, spare = quota.size_bytes - sum(self._usage(topic, quota).values()), space.free - space.reserve
+        for _, _, size in self._trash_under(topic, quota):
+            free, spare = free + _cost(size, quota), spare + size
+        return free, spare
 
     def _trim_begun(self, topic: TopicId, quota: Quota) -> Gone:
         """Interrupted files may together be as large as the quota. The oldest are given up first."""

@@ -135,7 +135,7 @@ class RoomFiles(Service, StreamHandler):
             )
         await self._begin_private()
         get = partial(transfers.get_private, wanted, wanted.lock.key, self._get)
-        return await (get() if wanted.target else transfers.thread.with_disk_space(get))
+        return await transfers.thread.with_disk_space(get, wanted)
 
     async def add_private(
         self, content: Path | bytes | str, topic_id: TopicId, person: bytes, request_id: RequestId
@@ -226,7 +226,7 @@ class RoomFiles(Service, StreamHandler):
     async def _get(self, wanted: Wanted) -> Got:
         topic = self.joined.get(wanted.topic_id) if wanted.topic_id else None
         get = partial((self.rooms if topic and topic.keys else self.blobs.transfers).get, wanted)
-        return await (get() if wanted.target else self.blobs.transfers.thread.with_disk_space(get))
+        return await self.blobs.transfers.thread.with_disk_space(get, wanted)
 
     async def _is_marked(self) -> bool:
         return self._mark is not None and await anyio.to_thread.run_sync(os.path.isdir, self._mark)

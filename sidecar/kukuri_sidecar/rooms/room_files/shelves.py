@@ -32,12 +32,12 @@ from kukuri_sidecar.node.topics.admission import is_entitled
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.pins import Cause, PinKind, deleted_by
 from kukuri_sidecar.rooms.blobs.blobs import Blobs
-from kukuri_sidecar.rooms.blobs.files import typed_errors
+from kukuri_sidecar.rooms.blobs.files import bytes_at, typed_errors
 from kukuri_sidecar.rooms.blobs.wanted import Got, Wanted
 from kukuri_sidecar.rooms.groups.service import Groups
 from kukuri_sidecar.rooms.room_files.index import File, Index
 from kukuri_sidecar.rooms.room_files.questions import STALL_S, Answer, asking
-from kukuri_sidecar.rooms.room_files.space import Space, space_at
+from kukuri_sidecar.rooms.room_files.space import Space, can_write, space_at
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
@@ -113,6 +113,11 @@ class CacheShelf:
         """Return the space of the store's disk, were ``present`` bytes not written yet."""
         directory = self._blobs.transfers.store.directory
         return await self._blobs.transfers.thread.run(lambda: space_at(directory.file(""), present))
+
+    async def can_write(self) -> bool:
+        """Return whether the store's disk takes any data."""
+        directory = self._blobs.transfers.store.directory
+        return await self._blobs.transfers.thread.run(lambda: can_write(directory.file("")))
 
     async def fetch(self, topic: Topic, file: File, admit: Admit) -> int | None:
         """Return the size of the stored file, if it is admitted. Raises the errors of ``blob.get``."""
@@ -216,6 +221,10 @@ class SealedShelf:
         """Return the space of the folder's disk, were ``present`` bytes not written yet."""
         return await to_thread.run_sync(space_at, self._folder or Path(tempfile.gettempdir()), present)
 
+    async def can_write(self) -> bool:
+        """Return whether the folder's disk takes any data."""
+        return await to_thread.run_sync(can_write, self._folder or Path(tempfile.gettempdir()))
+
     async def fetch(self, topic: Topic, file: File, admit: Admit) -> int | None:
         """Return the size of the stored file, if it is admitted. We cannot verify it, so keepers are last."""
         path = self.path(topic.topic_id, file.name)
@@ -318,15 +327,6 @@ def sealed_files(folder: Path) -> Iterator[Path]:
     """Yield the whole and unfinished files in a topic's folder. This blocks."""
     names = sorted(os.listdir(folder)) if folder.exists() else []
     return (folder / name for name in names if _SEALED_NAME.fullmatch(name))
-
-
-def bytes_at(path: Path) -> int:
-    """Return the size of a file, or of all in a folder; 0 if it has gone. This blocks."""
-    try:
-        is_folder = path.is_dir() and not path.is_symlink()
-        return sum(map(bytes_at, path.iterdir())) if is_folder else path.lstat().st_size
-    except OSError:
-        return 0
 
 
 def _list(folder: Path, suffix: str) -> list[bytes]:

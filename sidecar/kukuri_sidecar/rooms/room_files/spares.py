@@ -104,6 +104,10 @@ class DailyDownloads:
         self._bytes += size
         return True
 
+    def add(self, size: int) -> None:
+        """Count what has been downloaded already."""
+        self._bytes += size
+
     def give_back(self, size: int) -> None:
         """Stop counting what was not downloaded."""
         self._bytes = max(0, self._bytes - size)
@@ -204,21 +208,27 @@ class Spares:
             await self._transfers.get(wanted_from(job.peer, topic, job.name, size))
             cost = size
             return True
-        except BlobCorrupt:  # What has arrived of any other download is counted when it resumes.
+        except BlobCorrupt:  # What has arrived of any other download is counted when it resumes or gives way.
             cost = size
             raise
         finally:
             self._today.give_back(size - cost)
 
     async def _reserve(self, job: _Job, size: int) -> bool:
-        """Return whether one more copy fits, for which copies in the trash give way."""
+        """Return whether one more copy fits, for which idle parts give way, and then copies in the trash."""
         store, limit = self._transfers.store, job.topic.context.config.limits.spare_bytes
         async with self._reserving:
             coming = {one.hash.hex(): one.reserved for one in self._jobs.values() if one.reserved is not None}
-            coming |= {one.hash: one.size for one in list(store.unfinished.values()) if one.is_spare}
             coming[job.hash.hex()] = size
             if (going := make_room(coming.values(), store.spare_usage(), limit, store.records())) is None:
                 return False
+            parts = store.reservations.in_store()
+            idle = {path: has for path, one, has in parts if one.is_spare and one.hash not in coming}
+            while (
+                idle and make_room([*coming.values(), *idle.values()], store.spare_usage(), limit, ()) is None
+            ):
+                self._today.add(idle.pop(oldest := next(iter(idle))))
+                await self._transfers.thread.run(store.forget_idle, oldest)
             for one, held in going:
                 for topic in held.topics(PinKind.SPARE):
                     await self._transfers.thread.run(store.remove_trashed_spare, one, topic)

@@ -16,8 +16,9 @@ from blake3 import blake3
 
 from kukuri_sidecar.errors import BlobTooLarge, DiskFull, FileError, LimitReached, SourceChanged
 from kukuri_sidecar.net.quic import Connection
+from kukuri_sidecar.node.storage.durable import sync_ahead
 from kukuri_sidecar.rooms.blobs.directory import TREE_SUFFIX
-from kukuri_sidecar.rooms.blobs.files import Source, require_space, typed_errors
+from kukuri_sidecar.rooms.blobs.files import Source, bytes_at, require_space, typed_errors
 from kukuri_sidecar.rooms.blobs.folders.equal_files import EqualFiles
 from kukuri_sidecar.rooms.blobs.folders.folder import (
     FILES_SUFFIX,
@@ -31,10 +32,10 @@ from kukuri_sidecar.rooms.blobs.folders.folder import (
 from kukuri_sidecar.rooms.blobs.folders.scan import batches, write_trees
 from kukuri_sidecar.rooms.blobs.folders.stage import Stage
 from kukuri_sidecar.rooms.blobs.hashing import STEP_BYTES
-from kukuri_sidecar.rooms.blobs.long_paths import LONG_CHARS, extended
 from kukuri_sidecar.rooms.blobs.partial import Partial, partial_path
 from kukuri_sidecar.rooms.blobs.progress import Progress
 from kukuri_sidecar.rooms.blobs.records import Unfinished, Use
+from kukuri_sidecar.rooms.blobs.reservations import Claim
 from kukuri_sidecar.rooms.blobs.store_thread import StoreThread
 from kukuri_sidecar.rooms.blobs.web_mark import mark_as_downloaded
 from kukuri_sidecar.wire.bao import GROUP_BYTES
@@ -56,6 +57,7 @@ class Assembly:
         thread: StoreThread,
         listing: Listing,
         use: Use,
+        claim: Claim,
         target: Path | None,
         progress: Progress,
         equal: EqualFiles | None = None,
@@ -70,6 +72,7 @@ class Assembly:
         self._equal = equal
         self._thread = thread
         self._use = use
+        self._claim = claim
         self._progress = progress
         self._with_tree: set[int] = set()
 
@@ -163,14 +166,19 @@ class Assembly:
         """Put the complete folder in its place; return whether it is served from now on."""
         await to_thread.run_sync(self._seal, is_download)
         await self._write_trees(trees := self.stage.path / "trees")
-        store, is_served = self._thread.store, True
+        store, is_served, is_flushed = self._thread.store, True, False
         with anyio.CancelScope(shield=True):
             if self.target:
                 await to_thread.run_sync(
                     partial(self.stage.put_in_place, self.target, self.skipped, overwrite=overwrite)
                 )
+                if self._use.topic:  # Elsewhere nobody asks for a receipt, and many small files take long.
+                    top, names = str(self.target), map(self.listing.below, self.listing.indices)
+                    is_flushed = await to_thread.run_sync(
+                        sync_ahead, (Path(joined(top, one)) for one in names)
+                    )
             try:
-                await self._thread.run(self._keep, trees)
+                await self._thread.run(self._keep, trees, is_flushed)
             except (DiskFull, FileError, LimitReached) as exc:
                 if not self.target:
                     raise
@@ -185,14 +193,10 @@ class Assembly:
         path = partial_path(
             self.target or store.directory.file(name + FILES_SUFFIX), self.listing.hash, use.audience
         )
+        store.reservations.claim(path, self._claim)
         if not self.target:
             store.require_folder_room(self.listing, self.sizes, use, path)
-        present = (
-            sum(one.stat().st_size for one in Path(extended(path, LONG_CHARS)).rglob("*") if one.is_file())
-            if path.is_dir() and not path.is_symlink()
-            else 0
-        )
-        present += sum(self.sizes[index] for index in self.skipped)
+        present = bytes_at(path) + sum(self.sizes[index] for index in self.skipped)
         require_space(path.parent, self.size + 2 * tree_starts(self.sizes)[-1] - present)
         if not self.is_open:
             with typed_errors("write"):
@@ -200,7 +204,7 @@ class Assembly:
         target = str(self.target) if self.target else None
         store.note_partial(path, Unfinished.of(name, self.size, target, use, self.listing.files))
 
-    def _keep(self, trees: Path) -> None:
+    def _keep(self, trees: Path, is_flushed: bool) -> None:
         store, listing, top = self._thread.store, self.listing, str(self.target or self.stage.files)
         times = packed(
             self.skipped[index][1]
@@ -208,7 +212,7 @@ class Assembly:
             else os.stat(joined(top, listing.below(index))).st_mtime_ns
             for index in listing.indices
         )
-        place = Place(top if self.target else None, times)
+        place = Place(top if self.target else None, times, is_flushed=is_flushed)
         store.keep_folder(
             listing, self.sizes, self._use, place, trees, None if self.target else self.stage.files
         )

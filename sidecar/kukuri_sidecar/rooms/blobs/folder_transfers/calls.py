@@ -36,6 +36,7 @@ from kukuri_sidecar.rooms.blobs.folders.stage import require_free
 from kukuri_sidecar.rooms.blobs.long_paths import extended, shown
 from kukuri_sidecar.rooms.blobs.progress import NO_HASH, Progress, RequestId
 from kukuri_sidecar.rooms.blobs.records import EVERYBODY, Held, Stored, Use
+from kukuri_sidecar.rooms.blobs.reservations import Claim
 from kukuri_sidecar.rooms.blobs.search import Search
 from kukuri_sidecar.rooms.blobs.store_thread import StoreThread
 from kukuri_sidecar.rooms.blobs.wanted import Got, Wanted
@@ -79,8 +80,9 @@ class Folders:
             size = sum(sizes[FIRST_FILE:])
             if copy:
                 record = Record(*listing.head, packed(sizes), Stored(0, 0, None, (use.audience,)), (place,))
-                assembly = Assembly(thread, listing, use, None, Progress(lambda _: None, "add", NO_HASH))
-                async with self._lock(listing.hash):
+                silent = Progress(lambda _: None, "add", NO_HASH)
+                async with self._lock(listing.hash), thread.claiming(Claim()) as claim:
+                    assembly = Assembly(thread, listing, use, claim, None, silent)
                     await self._copy(assembly, Folder(record, trees, listing))
             else:
                 await thread.run(thread.store.keep_folder, listing, sizes, use, place, trees, None)
@@ -91,6 +93,7 @@ class Folders:
         self,
         wanted: Wanted,
         use: Use,
+        claim: Claim,
         search: Search,
         channels: Channels,
         windows: Windows,
@@ -103,7 +106,7 @@ class Folders:
         network = FolderDownload(channels, windows, search, wanted, progress)
         while True:
             async with self._lock(wanted.hash):
-                attempt = _Attempt(self._thread, wanted, use, progress, self._profile)
+                attempt = _Attempt(self._thread, wanted, use, claim, progress, self._profile)
                 if got := await attempt.run(search, network, slots):
                     return got
             if not wanted.wait:
@@ -133,11 +136,18 @@ class _Attempt:
     """Takes each file from the first that has it: an earlier call, the store, a provider, the fallback."""
 
     def __init__(
-        self, thread: StoreThread, wanted: Wanted, use: Use, progress: Progress, profile: Path | None
+        self,
+        thread: StoreThread,
+        wanted: Wanted,
+        use: Use,
+        claim: Claim,
+        progress: Progress,
+        profile: Path | None,
     ) -> None:
         self._thread = thread
         self._store = thread.store
         self._wanted = wanted
+        self._claim = claim
         self._progress = progress
         self._profile = profile
         # Our copies serve only their own audience, or naming a hash elsewhere would publish it there.
@@ -284,7 +294,7 @@ class _Attempt:
                 self._require_free(listing, target)
                 if target.exists():
                     equal = EqualFiles(listing, target, self._secret(listing))
-            return Assembly(self._thread, listing, self._use, target, self._progress, equal)
+            return Assembly(self._thread, listing, self._use, self._claim, target, self._progress, equal)
 
         self._assembly = await to_thread.run_sync(check)
 

@@ -86,6 +86,7 @@ class Place(Struct, frozen=True):
     path: str | None
     modified_ns: bytes  # of each file, packed
     spellings: dict[int, bytes] = {}  # the paths of files that are not UTF-8 on disk
+    is_flushed: bool = False  # The files that still have these times are known to be on the disk itself.
 
 
 class Record(Struct, frozen=True):
@@ -161,6 +162,12 @@ class Folder:
             if stamp := self._stamp(place, index):
                 return _File(Path(self.file_of(place, index)), stamp if place.path else None, *trees)
         raise changed(self.listing, index)
+
+    def flushed_files(self, place: Place) -> set[Path]:
+        """Return the files that are unchanged since they were flushed. Raises OSError. This blocks."""
+        files = (Path(self.file_of(place, index)) for index in self.listing.indices)
+        times = zip(files, memoryview(place.modified_ns).cast("q"), strict=True) if place.is_flushed else ()
+        return {file for file, modified_ns in times if file.stat().st_mtime_ns == modified_ns}
 
     def _stamp(self, place: Place, index: int) -> Stamp | None:
         """Return the present stamp of a file, or None if it has lost its content."""
