@@ -10,6 +10,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
+from math import inf
 from typing import Any, NamedTuple, TypeVar
 
 import anyio
@@ -28,7 +29,7 @@ from kukuri_sidecar.rooms.room_files.scanner import Cursors, Found
 from kukuri_sidecar.rooms.room_files.space import UNLIMITED, Space
 from kukuri_sidecar.rooms.room_files.trash import TABLE, Trash
 from kukuri_sidecar.wire.history import time_of
-from kukuri_sidecar.wire.ids import BlobHash, EndpointId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.room_files import (
     ENTRY,
     MAX_NAMES,
@@ -36,7 +37,6 @@ from kukuri_sidecar.wire.room_files import (
     MESSAGE,
     NAME_BYTES,
     Status,
-    name_of,
 )
 
 MAX_FILES = 20_000  # Each file takes at least this fraction of a quota, which bounds their number.
@@ -314,9 +314,9 @@ class Index:
             self._delete(*one)
         return gone
 
-    def give_up(self, topic: TopicId, blob_hash: BlobHash) -> None:
-        """Put a held file into the trash whose messages have expired."""
-        for name in (name_of(blob_hash, is_collection=one) for one in (False, True)):
+    def give_up(self, topic: TopicId, names: Iterable[bytes]) -> None:
+        """Put held files into the trash whose messages have expired."""
+        for name in names:
             if self.status(topic, name) is Status.HELD:
                 self._sql("DELETE FROM refs WHERE topic = ? AND name = ?", topic, name)
                 self.trash.put(topic, name)
@@ -352,6 +352,11 @@ class Index:
         """Make all files due, as another keeper may have any of them."""
         self._sql(f"UPDATE files SET due = 0 WHERE status = {Status.WANTED} AND topic = ? AND due", topic)
 
+    def hurry_files(self, topic: TopicId, names: Iterable[bytes]) -> None:
+        """Make these files due."""
+        for name in names:
+            self._sql("UPDATE files SET due = 0 WHERE topic = ? AND name = ?", topic, name)
+
     def admit(self, topic: TopicId, name: bytes, size: int, quota: Quota, space: Space = UNLIMITED) -> bool:
         """Return whether a file is worth fetching, or else drop it. Raises DiskFull if it must wait."""
         size = min(size, _LARGEST_INTEGER)  # A peer can claim, and even prove, any size of 64 bits.
@@ -386,9 +391,7 @@ class Index:
     def fit(self, topic: TopicId, quota: Quota, space: Space = UNLIMITED) -> Gone:
         """Drop what exceeds the quota, and want the newest dropped files again that now have room."""
         gone = self._drop(self._displaced(topic, quota, 0, None, 0) or [])
-        free, spare = quota.size_bytes - sum(self._usage(topic, quota).values()), space.free - space.reserve
-        for _, _, size in self._trash_under(topic, quota):
-            free, spare = free + _cost(size, quota), spare + size
+        free, spare = self._unused(topic, quota, space)
         read = (
             f"SELECT name, size FROM files WHERE status = {Status.DROPPED} AND topic = ? ORDER BY time DESC"
         )
@@ -398,6 +401,22 @@ class Index:
                 self._set(topic, name, Status.WANTED)
                 self._sql("UPDATE files SET size = NULL WHERE topic = ? AND name = ?", topic, name)
         return gone + self._trim_begun(topic, quota)
+
+    def free_for_dropped(self, topic: TopicId, quota: Quota, space: Space) -> float:
+        """Return at how many free bytes ``fit`` wants a dropped file again; infinite if none would fit."""
+        read = f"SELECT min(size) FROM files WHERE status = {Status.DROPPED} AND topic = ?"
+        size: int | None = self._value(read, topic)
+        if size is None:
+            return inf
+        free, spare = self._unused(topic, quota, space)
+        return space.free + size - spare if _cost(size, quota) <= free else inf
+
+    def _unused(self, topic: TopicId, quota: Quota, space: Space) -> tuple[int, float]:
+        """Return the room in the quota and on the disk, were the trash empty."""
+        free, spare = quota.size_bytes - sum(self._usage(topic, quota).values()), space.free - space.reserve
+        for _, _, size in self._trash_under(topic, quota):
+            free, spare = free + _cost(size, quota), spare + size
+        return free, spare
 
     def _trim_begun(self, topic: TopicId, quota: Quota) -> Gone:
         """Interrupted files may together be as large as the quota. The oldest are given up first."""
