@@ -286,9 +286,9 @@ class BandwidthFigures(TypedDict, total=False):
 class BlobAddParams(TypedDict, total=False):
     """Params of `blob.add`. Give one of `path`, `data_b64` and `draft`."""
     path: str | None
-    """Absolute path of a file or folder. Without `copy`, it must stay as it is."""
-    copy: bool
-    """Copy the file into the node's store, so that it may be changed or deleted."""
+    """Absolute path of a file or folder. Unless it is copied, it must stay as it is."""
+    copy: bool | None
+    """Copy `path` into the node's store, so that it may be changed or deleted. null: true with `topic_id`, and false without."""
     skip_links: bool
     """true: leave out a folder's symbolic links, instead of failing with `file_error`."""
     collection: bool
@@ -3003,7 +3003,7 @@ class TopicInfo(TypedDict, total=False):
     mirror: Required[MirrorParams | None]
     """The limit in use; null: no mirror."""
     free_files: Required[bool | Literal["expired"]]
-    """The setting in use, see `topic.join`."""
+    """See `topic.join`; false also if no join has set it."""
     index: Required[list[str]]
     """The indexed fields, see `topic.join`."""
     max_message_bytes: Required[int]
@@ -3094,7 +3094,7 @@ class TopicJoinParams(TypedDict, total=False):
     index: list[str] | None
     """Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting."""
     free_files: bool | Literal["expired"] | None
-    """true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic."""
+    """true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages also go into the trash. false: keep all files. null: keep the setting; without one, files of retracted messages go into the trash."""
     password: str | None
     """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Use six random words: see `check_secret`."""
     key_hex: str | None

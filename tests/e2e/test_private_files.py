@@ -15,6 +15,8 @@ from e2e.hosts import refused, until
 from e2e.kept_files import add, erases, fetch, listed, naming, plain_in, share, share_private
 from e2e.private_messages import person, stores, whisper
 from kits.blob_kit import hash_of, random_file
+from kits.named_rows import table
+from kits.sealing_kit import KEY
 from kukuri_sidecar.wire.private_files import PIECE_BYTES, split_ticket
 from life.key_search import open_file
 from peers.sidecar import named, node
@@ -164,20 +166,19 @@ async def test_retracting_erases_it_on_both_sides_also_on_a_device_that_was_off(
                 await erases(tmp_path, content)
             assert await fetch(ada, topic, files[3]) == late
             await erases(tmp_path, late)
-            # An admin's retraction can be undone, so the sender keeps what nobody can read without it.
-            await holds(ben, *files[1:], photo)
+            # An admin's retraction can be undone, so the sender has those files in the trash.
+            await holds(ben, files[1])
             await holds(ada, files[1])
             assert len(plain_in(tmp_path, twice)) == 2
-            assert [(await host.call("blob.usage"))["trash_bytes"] for host in (ada, ben)] == [0, 0]
-            assert not (await ben.call("blob.clear", trash=True))["removed"]
+            assert [(await host.call("blob.clear", trash=True))["removed"] for host in (ada, ben)] == [0, 3]
             await ben.call("topic.leave", topic_id=topic, discard=True)
             assert not plain_in(tmp_path / "ben", twice)
 
 
 @pytest.mark.virtual
-async def test_it_stays_out_of_the_trash_of_a_room_that_frees_files():
+async def test_an_admins_retraction_puts_it_into_the_senders_trash():
     async def has_trash():
-        return (await ben.call("blob.usage"))["trash_bytes"]
+        return (await ben.call("blob.usage"))["trash_bytes"] == sum(sizes)
 
     async with node() as ada, node() as ben:
         topic = await create(ada)
@@ -187,9 +188,10 @@ async def test_it_stays_out_of_the_trash_of_a_room_that_frees_files():
             await share(ben, topic, b"a"),
         )
         await stores(ada, topic, 2)
+        sizes = [one["size"] for one in (await ben.call("blob.list"))["blobs"]]
         await retract(ada, topic, *files)
-        assert await until(has_trash, "a file in the trash") == 1
-        await holds(ben, files[0])
+        await until(has_trash, "both files in the trash")
+        assert (len(sizes), (await ben.call("blob.list"))["blobs"]) == (2, [])
 
 
 async def test_the_next_start_erases_what_a_crash_has_left_of_a_plain_copy(tmp_path):
@@ -203,6 +205,39 @@ async def test_the_next_start_erases_what_a_crash_has_left_of_a_plain_copy(tmp_p
         path.write_bytes(content)
     async with node(data_dir=named(profile)):
         await erases(tmp_path, content)
+
+
+@table(
+    "is_sealed, is_killed",
+    {"sealed, exit": (True, False), "sealed, crash": (True, True), "not sealed": (False, False)},
+)
+async def test_a_sealed_profile_keeps_no_plain_copy_between_runs(tmp_path, is_sealed, is_killed):
+    content, passed_on, picture = (os.urandom(100) for _ in range(3))
+    profile, saved = tmp_path / "ada", tmp_path / "saved"
+    options = {"data_dir": named(profile)} | ({"storage_key_hex": KEY.hex()} if is_sealed else {})
+    async with node(**options) as ada:
+        to = await person(ada, topic := await create(ada))
+        file, other = [await share_private(ada, topic, to, one) for one in (content, passed_on)]
+        for how in ({"extension": "jpg"}, {"extension": "png"}, {"path": named(saved)}):
+            await ada.call("blob.get", topic_id=topic, ticket=file["ticket"], **how)
+        copies = [
+            (await ada.call("blob.get", topic_id=topic, ticket=one["ticket"], extension="jpg"))["path"]
+            for one in (other, await share(ada, topic, picture))
+        ]
+        await ada.call("blob.add", path=copies[0], copy=False)  # It is now a path of the host's.
+        if is_killed:
+            ada.process.kill()
+            await ada.process.wait()
+    assert len(plain_in(profile, content)) == (0 if is_sealed and not is_killed else 2)
+    async with node(**options) as ada:
+        if is_sealed:
+            await erases(profile, content)
+        assert [await anyio.Path(one).read_bytes() for one in (saved, *copies)] == [
+            content,
+            passed_on,
+            picture,
+        ]
+        assert await fetch(ada, topic, file) == content
 
 
 @pytest.mark.slow

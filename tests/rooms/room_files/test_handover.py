@@ -10,9 +10,9 @@ from kits.handover_kit import Questions, handover_of, hold, inside, node_of, pai
 from kits.named_rows import table
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.rooms.room_files import handover
-from kukuri_sidecar.rooms.room_files.freeing import Freeing
+from kukuri_sidecar.rooms.room_files.constants import RETRY_S
+from kukuri_sidecar.rooms.room_files.following import Following
 from kukuri_sidecar.rooms.room_files.mentions import Mentions
-from kukuri_sidecar.rooms.room_files.room import RETRY_S
 from kukuri_sidecar.rooms.room_files.unjoined import Stores
 from kukuri_sidecar.wire.room_files import Status
 from sim.family import founder
@@ -108,7 +108,7 @@ async def test_a_file_that_comes_back_to_its_path_is_offered_to_the_next_neighbo
     ada, ben = await pair(town)
     await away(ben)
     (path := town.new_folder() / "rose").write_bytes(b"a rose")
-    file = await announce(ada, await ada.call("blob.add", path=str(path)))
+    file = await announce(ada, await ada.call("blob.add", path=str(path), copy=False))
     assert await states(ada) == {file["hash"]: "alone"}
     hidden = path.rename(path.with_suffix(".away"))
     assert await states(ada) == {}
@@ -253,7 +253,7 @@ async def test_while_a_room_cannot_be_read_any_file_added_there_may_be_named(tow
     other = await ada.laptop.join(topic="other", **town.new_room())
     await ada.laptop.call("blob.add", topic_id=other, data_b64="AAAA")
     assert await is_sent(ada)
-    monkeypatch.setattr(Freeing, "catch_up", lambda *_: sleep(0, False))
+    monkeypatch.setattr(Following, "catch_up", lambda *_: sleep(0, False))
     assert [await is_sent(one, 0) for one in (ada, ben)] == [False, True]
     assert not await may_leave(ada)
     await ben.call("blob.clear")
@@ -367,7 +367,7 @@ async def test_a_refused_leave_offers_spare_copies_until_its_time_is_up(town, qu
 async def test_a_leave_waits_for_no_file_that_has_gone_from_its_path(town):
     ada = await founder(town)
     (path := town.new_folder() / "rose").write_bytes(b"a rose")
-    await announce(ada, await ada.call("blob.add", path=str(path)))
+    await announce(ada, await ada.call("blob.add", path=str(path), copy=False))
     assert not await may_leave(ada)
     path.unlink()
     assert await may_leave(ada)

@@ -10,6 +10,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
+from math import inf
 from typing import Any, NamedTuple, TypeVar
 
 import anyio
@@ -21,6 +22,7 @@ from kukuri_sidecar.node.storage.names import all_names
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage
 from kukuri_sidecar.node.storage.sqlite_file import ERRORS, SqliteFile
 from kukuri_sidecar.node.storage.sqlite_library import sqlite3
+from kukuri_sidecar.proto.pins import Cause, Facts, Fate, PinKind, fate_of
 from kukuri_sidecar.rooms.room_files.constants import INDEX_FILE
 from kukuri_sidecar.rooms.room_files.parts import prefix_of, split
 from kukuri_sidecar.rooms.room_files.scanner import Cursors, Found
@@ -28,7 +30,14 @@ from kukuri_sidecar.rooms.room_files.space import UNLIMITED, Space
 from kukuri_sidecar.rooms.room_files.trash import TABLE, Trash
 from kukuri_sidecar.wire.history import time_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from kukuri_sidecar.wire.room_files import ENTRY, MAX_NAMES, MAX_REFERENCES, MESSAGE, NAME_BYTES, Status
+from kukuri_sidecar.wire.room_files import (
+    ENTRY,
+    MAX_NAMES,
+    MAX_REFERENCES,
+    MESSAGE,
+    NAME_BYTES,
+    Status,
+)
 
 MAX_FILES = 20_000  # Each file takes at least this fraction of a quota, which bounds their number.
 MAX_ANCHORS = 50_000  # of one topic; beyond this the oldest go, and their files stay until space is needed
@@ -181,7 +190,7 @@ class Index:
         # A keeper is to hear of a file's new place before it hears that the old one has gone.
         for whole in sorted(news, key=lambda one: one.anchor[:1] == ENTRY and not one.tickets):
             for one in self._with_parts(topic, whole, key):
-                loose |= dict.fromkeys(self._replace(topic, one), one.kind == "retracted")
+                loose |= dict.fromkeys(self._replace(topic, one), _is_deleted(one))
         loose |= dict.fromkeys(self._trim(topic) if any(one.tickets for one in news) else (), False)
         for cursor in cursors.items():
             self._sql("REPLACE INTO cursors VALUES (?, ?, ?)", topic, *cursor)
@@ -305,6 +314,13 @@ class Index:
             self._delete(*one)
         return gone
 
+    def give_up(self, topic: TopicId, names: Iterable[bytes]) -> None:
+        """Put held files into the trash whose messages have expired."""
+        for name in names:
+            if self.status(topic, name) is Status.HELD:
+                self._sql("DELETE FROM refs WHERE topic = ? AND name = ?", topic, name)
+                self.trash.put(topic, name)
+
     def empty_trash(self, topic: TopicId | None) -> Gone:
         """Forget the files in the trash of a topic or of all."""
         return self._drop([one[:2] for one in self.trashed(topic)])
@@ -335,6 +351,11 @@ class Index:
     def hurry_all(self, topic: TopicId) -> None:
         """Make all files due, as another keeper may have any of them."""
         self._sql(f"UPDATE files SET due = 0 WHERE status = {Status.WANTED} AND topic = ? AND due", topic)
+
+    def hurry_files(self, topic: TopicId, names: Iterable[bytes]) -> None:
+        """Make these files due."""
+        for name in names:
+            self._sql("UPDATE files SET due = 0 WHERE topic = ? AND name = ?", topic, name)
 
     def admit(self, topic: TopicId, name: bytes, size: int, quota: Quota, space: Space = UNLIMITED) -> bool:
         """Return whether a file is worth fetching, or else drop it. Raises DiskFull if it must wait."""
@@ -370,9 +391,7 @@ class Index:
     def fit(self, topic: TopicId, quota: Quota, space: Space = UNLIMITED) -> Gone:
         """Drop what exceeds the quota, and want the newest dropped files again that now have room."""
         gone = self._drop(self._displaced(topic, quota, 0, None, 0) or [])
-        free, spare = quota.size_bytes - sum(self._usage(topic, quota).values()), space.free - space.reserve
-        for _, _, size in self._trash_under(topic, quota):
-            free, spare = free + _cost(size, quota), spare + size
+        free, spare = self._unused(topic, quota, space)
         read = (
             f"SELECT name, size FROM files WHERE status = {Status.DROPPED} AND topic = ? ORDER BY time DESC"
         )
@@ -382,6 +401,22 @@ class Index:
                 self._set(topic, name, Status.WANTED)
                 self._sql("UPDATE files SET size = NULL WHERE topic = ? AND name = ?", topic, name)
         return gone + self._trim_begun(topic, quota)
+
+    def free_for_dropped(self, topic: TopicId, quota: Quota, space: Space) -> float:
+        """Return at how many free bytes ``fit`` wants a dropped file again; infinite if none would fit."""
+        read = f"SELECT min(size) FROM files WHERE status = {Status.DROPPED} AND topic = ?"
+        size: int | None = self._value(read, topic)
+        if size is None:
+            return inf
+        free, spare = self._unused(topic, quota, space)
+        return space.free + size - spare if _cost(size, quota) <= free else inf
+
+    def _unused(self, topic: TopicId, quota: Quota, space: Space) -> tuple[int, float]:
+        """Return the room in the quota and on the disk, were the trash empty."""
+        free, spare = quota.size_bytes - sum(self._usage(topic, quota).values()), space.free - space.reserve
+        for _, _, size in self._trash_under(topic, quota):
+            free, spare = free + _cost(size, quota), spare + size
+        return free, spare
 
     def _trim_begun(self, topic: TopicId, quota: Quota) -> Gone:
         """Interrupted files may together be as large as the quota. The oldest are given up first."""
@@ -616,6 +651,12 @@ def wanted_files(sql: sqlite3.Connection) -> dict[TopicId, int]:
     """Return how many files each topic still wants, leaving out those that want none."""
     rows = sql.execute(f"SELECT topic, count(*) FROM files WHERE {_IS_MISSING} GROUP BY 1")
     return {TopicId(topic): count for topic, count in rows}
+
+
+def _is_deleted(one: Found) -> bool:
+    """Return whether the files that lose this reference have no time in the trash."""
+    causes = {"retracted": Cause.RETRACTED_BY_AUTHOR, "moderated": Cause.RETRACTED_BY_ADMIN}
+    return fate_of(Facts(PinKind.KEPT, causes.get(one.kind, Cause.REPLACED))) is Fate.DELETE
 
 
 def _scope(quota: Quota) -> str:

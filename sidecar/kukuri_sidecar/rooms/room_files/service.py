@@ -118,9 +118,9 @@ class RoomFiles(Service, StreamHandler):
 
     async def stop(self, deadline: float) -> None:
         """Have the index flushed."""
-        if self.active and self.active.freeing:
+        if self.active:
             with anyio.CancelScope(deadline=deadline):
-                await self.active.freeing.settle()
+                await self.active.following.settle()
         if self.active:
             self.history.disk.at_stop += (self.active.index.close, self.active.index.flush)
 
@@ -135,7 +135,7 @@ class RoomFiles(Service, StreamHandler):
             )
         await self._begin_private()
         get = partial(transfers.get_private, wanted, wanted.lock.key, self._get)
-        return await (get() if wanted.target else transfers.thread.with_disk_space(get))
+        return await transfers.thread.with_disk_space(get, wanted)
 
     async def add_private(
         self, content: Path | bytes | str, topic_id: TopicId, person: bytes, request_id: RequestId
@@ -166,12 +166,22 @@ class RoomFiles(Service, StreamHandler):
         if followed := self._followed(topic_id):
             followed.handover.access_changed()
 
-    async def hand_over(self, topic: Topic, going: Collection[bytes], deadline: float) -> bool:
-        """Return whether others than those ``going`` have confirmed the files that a leave would lose."""
+    async def hand_over(
+        self, topic: Topic, going: Collection[bytes], deadline: float, latest: float = -inf
+    ) -> bool:
+        """Return whether others than those ``going`` have confirmed the files that a leave would lose.
+
+        Progress moves the ``deadline``, up to ``latest``.
+        """
+        began_at = anyio.current_time()
         with anyio.CancelScope(deadline=deadline) as loading, suppress(SidecarError):
             handover = await self._handover(topic)
             loading.deadline = inf
-            return handover is None or await handover.hand_over(going, deadline)
+            if handover is None:
+                return True
+            from kukuri_sidecar.proto.file_handover import LeaveWait
+
+            return await handover.hand_over(going, LeaveWait(began_at, deadline, latest))
         return False
 
     async def has_last_copy(self, topic_id: TopicId, stores: Stores) -> bool:
@@ -186,12 +196,14 @@ class RoomFiles(Service, StreamHandler):
 
     async def erase(self, topic_id: TopicId) -> None:
         """Delete what was collected in a topic, also in an earlier run. Raises StorageError."""
+        from kukuri_sidecar.proto.pins import Cause, deleted_by
+
         if self._has_private:
             await self.blobs.transfers.thread.expire()
         path = self.profile.path / INDEX_FILE if self.profile else None
         try:
             if await self.blobs.has_store():
-                await self.blobs.transfers.remove_spares(topic_id)
+                await self.blobs.transfers.remove_topic(topic_id, deleted_by(Cause.LEFT))
             if await anyio.to_thread.run_sync(os.path.lexists, path) if path else self.active:
                 await self.rooms.erase(topic_id)
         except SidecarError as exc:
@@ -224,7 +236,7 @@ class RoomFiles(Service, StreamHandler):
     async def _get(self, wanted: Wanted) -> Got:
         topic = self.joined.get(wanted.topic_id) if wanted.topic_id else None
         get = partial((self.rooms if topic and topic.keys else self.blobs.transfers).get, wanted)
-        return await (get() if wanted.target else self.blobs.transfers.thread.with_disk_space(get))
+        return await self.blobs.transfers.thread.with_disk_space(get, wanted)
 
     async def _is_marked(self) -> bool:
         return self._mark is not None and await anyio.to_thread.run_sync(os.path.isdir, self._mark)
@@ -240,7 +252,7 @@ class RoomFiles(Service, StreamHandler):
 
     def _follow_private(self) -> None:
         self._has_private = True
-        self.rooms.begin_freeing()
+        self.rooms.follow_all()
 
     def _followed(self, topic_id: TopicId) -> Followed | None:
         return self.active.handovers.rooms.get(topic_id) if self.active and self.active.handovers else None

@@ -29,6 +29,11 @@ class Trash:
         self._sql("REPLACE INTO trash VALUES (?, ?, ?, ?)", room, name, left_ms, self._wall_ms())
         self.changes += 1
 
+    def renew(self, room: bytes, name: bytes) -> None:
+        """Begin a file's time anew, if it is still there."""
+        if self.has(room, name):
+            self.put(room, name)
+
     def has(self, room: bytes, name: bytes) -> bool:
         """Return whether a file is in the trash."""
         return bool(self._sql("SELECT 1 FROM trash WHERE room = ? AND name = ?", room, name))
@@ -64,11 +69,12 @@ class Grace:
         self._ends: dict[bytes, float] = {}
 
     def begin(self, names: Iterable[bytes], now: float) -> None:
-        """Take all files that are to be deleted now."""
-        self._ends = {name: self._ends.get(name, now + GRACE_S) for name in names}
+        """Take files that are to go now, unless they wait already."""
+        for name in names:
+            self._ends.setdefault(name, now + GRACE_S)
 
     def cancel(self, names: Iterable[bytes]) -> None:
-        """Forget files that are named again."""
+        """Forget files that are named again, or have gone."""
         for name in names:
             self._ends.pop(name, None)
 

@@ -146,7 +146,7 @@ class TopicInfo(Result):
     presence: Annotated[PresenceParams | None, Meta(description="The state in use; null: no presence.")]
     mirror: Annotated[MirrorParams | None, Meta(description="The limit in use; null: no mirror.")]
     free_files: Annotated[
-        bool | Literal["expired"], Meta(description="The setting in use, see `topic.join`.")
+        bool | Literal["expired"], Meta(description="See `topic.join`; false also if no join has set it.")
     ]
     index: Annotated[list[str], Meta(description="The indexed fields, see `topic.join`.")]
     max_message_bytes: Annotated[int, Meta(description="The size in use, see `topic.join`.")]
@@ -217,7 +217,7 @@ def _topic_info(
         history=HistoryParams.of(settings.history) if settings.history else None,
         presence=PresenceParams(state_of(settings.presence)) if settings.presence else None,
         mirror=MirrorParams(settings.mirror_bytes) if settings.mirror_bytes else None,
-        free_files=settings.free_files,
+        free_files=settings.free_files or False,
         index=list(settings.index),
         max_message_bytes=settings.max_message_bytes,
         allow_unsigned=settings.allow_unsigned,

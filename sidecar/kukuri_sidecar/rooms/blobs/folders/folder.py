@@ -22,7 +22,7 @@ from kukuri_sidecar.errors import DecodeError, SourceChanged
 from kukuri_sidecar.rooms.blobs.files import Source, Stamp, stamp_of
 from kukuri_sidecar.rooms.blobs.host_files import HostFiles
 from kukuri_sidecar.rooms.blobs.long_paths import extended, is_same
-from kukuri_sidecar.rooms.blobs.records import Held, HostFile
+from kukuri_sidecar.rooms.blobs.records import Held, HostFile, Stored
 from kukuri_sidecar.wire.bao import GROUP_CHUNKS, tree_bytes
 from kukuri_sidecar.wire.chaining_values import PAIR_BYTES
 from kukuri_sidecar.wire.collection import count_files, decode_names, top_name
@@ -86,6 +86,7 @@ class Place(Struct, frozen=True):
     path: str | None
     modified_ns: bytes  # of each file, packed
     spellings: dict[int, bytes] = {}  # the paths of files that are not UTF-8 on disk
+    is_flushed: bool = False  # The files that still have these times are known to be on the disk itself.
 
 
 class Record(Struct, frozen=True):
@@ -94,7 +95,7 @@ class Record(Struct, frozen=True):
     hashes: bytes
     names: bytes
     sizes: bytes  # of each blob, packed
-    uses: Held  # for its audiences and topics
+    uses: Stored  # for its audiences and pins
     places: tuple[Place, ...]
 
 
@@ -108,7 +109,7 @@ class Folder:
         lengths = {len(record.sizes) - 8 * FIRST_FILE, *(len(place.modified_ns) for place in record.places)}
         if lengths != {8 * self.listing.files} or not record.places:
             raise DecodeError("folder", 0, "the record is damaged")
-        self.uses = record.uses
+        self.uses = record.uses.held()
         self.sizes = memoryview(record.sizes).cast("q")
         self.size = sum(self.sizes[FIRST_FILE:])
         self.trees_path, self.stored_path = path.with_suffix(TREES_SUFFIX), path.with_suffix(FILES_SUFFIX)
@@ -161,6 +162,12 @@ class Folder:
             if stamp := self._stamp(place, index):
                 return _File(Path(self.file_of(place, index)), stamp if place.path else None, *trees)
         raise changed(self.listing, index)
+
+    def flushed_files(self, place: Place) -> set[Path]:
+        """Return the files that are unchanged since they were flushed. Raises OSError. This blocks."""
+        files = (Path(self.file_of(place, index)) for index in self.listing.indices)
+        times = zip(files, memoryview(place.modified_ns).cast("q"), strict=True) if place.is_flushed else ()
+        return {file for file, modified_ns in times if file.stat().st_mtime_ns == modified_ns}
 
     def _stamp(self, place: Place, index: int) -> Stamp | None:
         """Return the present stamp of a file, or None if it has lost its content."""
