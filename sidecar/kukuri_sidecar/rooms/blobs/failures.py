@@ -16,7 +16,7 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.wire.ids import EndpointId
 
-NOBODY_ONLINE = "nobody who has it is online: ask again later, or pass `wait`"
+NOBODY_ONLINE = "nobody who has it is online, or it was deleted: ask again later, or pass `wait`"
 REMOVED = "the blob was removed meanwhile"
 # The host gets the first of these that occurred.
 _TELLING = (BlobCorrupt, SourceChanged, TransferStalled, Refused, UnknownBlob, SidecarError)
