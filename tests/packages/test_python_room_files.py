@@ -95,7 +95,7 @@ def test_a_keeper_takes_a_file_of_the_state_and_a_mirror_fetches_it(open_node):
 def test_a_full_store_refuses_a_copy_and_files_are_freed(ours, tmp_path):
     room, path = ours.join("freed", state=True, free_files=True), tmp_path / "large"
     path.write_bytes(bytes(40_000))
-    with pytest.raises(RpcError, match="free_files"):
+    with pytest.raises(RpcError, match="more than the whole store"):
         room.add(path)
     large = room.add(path, copy=False)
     assert [room.remove_file(large), room.remove_file(large), path.exists()] == [True, False, True]
