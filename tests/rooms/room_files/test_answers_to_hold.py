@@ -167,7 +167,7 @@ async def test_a_running_download_is_not_repeated_and_counts_towards_each_bound(
 
 
 @in_town
-async def test_an_interrupted_download_keeps_its_place_among_the_copies(town, monkeypatch):
+async def test_an_interrupted_download_gives_its_place_to_a_new_copy(town, monkeypatch):
     ada, ben = await pair(town)
     await ada.laptop.call("config.set", patch={"bandwidth": {"up_bytes_per_s": 50_000}})
     large, (small,) = await share(ada, 600_000), await shared(ada, 1)
@@ -177,7 +177,7 @@ async def test_an_interrupted_download_keeps_its_place_among_the_copies(town, mo
     await ben.laptop.start()
     await sleep(5)
     monkeypatch.setattr(spares, "MAX_SPARES", 1)
-    assert [await hold(ben, ada, one, fetch=True) for one in (small, large)] == ["dropped", "wanted"]
+    assert [await hold(ben, ada, one, fetch=True) for one in (small, large)] == ["wanted", "dropped"]
 
 
 @table(

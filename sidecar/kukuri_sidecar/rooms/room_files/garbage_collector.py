@@ -183,11 +183,11 @@ class GarbageCollector:
                 one for one in await room.mentions.run(room.mentions.ended) if store.counts_for(need, one)
             ]
             pins = await candidates.in_store(self._index, store, room, ended)
+            pins = [one for one in pins if one.facts.kind in PinKind.HOSTS]
             pins = [one for one in pins if _step(room, one, Doubt.NONE, need) is Step.DELETE]
-            hosts = {one.name for one in pins if one.facts.kind in PinKind.HOSTS}
             if room.doubts() & ~Doubt.CUT_SHORT:
-                is_done &= not (policy or hosts)
-            elif pins := [one for one in pins if one.name in hosts and one.facts.kind not in PinKind.CACHED]:
+                is_done &= not (policy or pins)
+            elif pins:
                 plans[room] = await self._doubts(room, pins, need)
         freeable: dict[BlobHash, set[str]] = {}
         for room, plan in plans.items():
@@ -197,8 +197,7 @@ class GarbageCollector:
             return is_done
         for is_added in (False, True):
             for room, plan in plans.items():
-                added = {one.name for one in plan if one.facts.kind is PinKind.ADDED}
-                chosen = [one for one in plan if (one.name in added) == is_added]
+                chosen = [one for one in plan if (one.facts.kind is PinKind.ADDED) == is_added]
                 chosen.sort(key=lambda one: one.hash in self._fetched_at)
                 is_done &= not await self._carry_out(room, {one: plan[one] for one in chosen}, need)
         return is_done or store.meets(need)
@@ -270,11 +269,10 @@ class GarbageCollector:
             for copy in room.copies.values():  # A power cut must not bring back a value whose file is gone.
                 await copy.settle()
                 await copy.flush()
-        waiting, last = [], None
+        waiting: list[bytes] = []
         for one, step in steps.items():
-            if need and one.name != last and self._store.meets(need):
+            if need and self._store.meets(need):
                 break
-            last = one.name
             if step is Step.RESTORE:
                 await self._restore(room, one)
             elif (
@@ -307,7 +305,8 @@ class GarbageCollector:
             await index.run(index.trash.put, trash_of(room, kind), one.hash)
             is_done = await run(store.throw_away, one.hash, topic_hex, kinds, may_go)
         else:
-            is_done = await run(store.release, one.hash, topic_hex, kinds, may_go)
+            # A spare copy that the host has opened is an ordinary file, and goes as one.
+            is_done = await run(store.release, one.hash, topic_hex, kinds | PinKind.SPARE, may_go)
         if is_done and kinds is PinKind.HOSTS and not (topic.settings.mirror_bytes or site.is_keeper(topic)):
             await run(
                 store.remove, one.hash, topic_hex, PinKind.CACHED
