@@ -4,6 +4,7 @@ const { forStorageKey } = require("./find.cjs");
 const { STORAGE_ERROR } = require("./keep.cjs");
 const { copyOf } = require("./kept_settings.cjs");
 const { tidyName } = require("./names.cjs");
+const { typedOptions } = require("./option_types.cjs");
 const { KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
 const runtime = require("./runtime.cjs");
 const { Sidecar } = require("./sidecar.cjs");
@@ -15,10 +16,11 @@ const EVENTS_AHEAD = 256; // few, because each may be a large message
 
 const Kukuri = {
   async open(given = {}) {
-    const known = knownOptions("Kukuri.open", given, OPTIONS);
+    const known = typedOptions("Kukuri.open", knownOptions("Kukuri.open", given, OPTIONS));
     const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, storageKey, ...options } = known;
     if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
-    const [{ eventFilter, Rooms }, { Streams }, { isTable }] = await Promise.all([import("./rooms.mjs"), import("./streams.mjs"), import("./payload.mjs")]);
+    const [{ eventFilter, Rooms }, { Streams }, { isTable, requireJson }] = await Promise.all([import("./rooms.mjs"), import("./streams.mjs"), import("./payload.mjs")]);
+    requireJson(config, "config"); // A promise in it would leave that part at its public defaults.
     const params = { api_version: 1, client: { name: app }, config: copyOf(merged(isTable, network?.config, config)), ...sealing(given) };
     if (dataDir) params.data_dir = runtime.path.resolve(dataDir);
     // The key stays in this process, so that a restarted sidecar is the same member.
@@ -60,7 +62,8 @@ const Kukuri = {
   },
 
   async restore(path, given = {}) {
-    const { app, dataDir, password, newDevice } = knownOptions("Kukuri.restore", given, [...OPTIONS, "password", "newDevice"]);
+    const known = knownOptions("Kukuri.restore", given, [...OPTIONS, "password", "newDevice"]);
+    const { app, dataDir, password, newDevice } = typedOptions("Kukuri.restore", known);
     const params = { path: runtime.path.resolve(path), password, app, data_dir: dataDir && runtime.path.resolve(dataDir), ...sealing(given) };
     const options = Object.fromEntries(SPAWN_OPTIONS.map((name) => [name, given[name]]));
     const sidecar = Sidecar.spawn(given.storageKey ? forStorageKey(options) : options);

@@ -3,6 +3,7 @@ const { checkMayGetKey, findSidecar } = require("./find.cjs");
 const { KeptSidecar, ON_ANSWER, STORAGE_ERROR } = require("./keep.cjs");
 const { LineSplitter } = require("./lines.cjs");
 const { surviveClosedStderr, warnOfLogLine } = require("./logs.cjs");
+const { typedOptions } = require("./option_types.cjs");
 const { CALL_OPTIONS, KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
 const { provide } = require("./provide.cjs");
 const { HOLDER, ProviderHolders } = require("./provider_holders.cjs");
@@ -42,15 +43,14 @@ class Sidecar {
    * what the last one knew and the profile does not. Subscribe, then `await start()`.
    */
   static keep(prepare, given = {}) {
-    const { onDown, firstPauseMs, ...options } = knownOptions("Sidecar.keep", given, KEEP_OPTIONS);
+    const { onDown, firstPauseMs, ...options } = typedOptions("Sidecar.keep", knownOptions("Sidecar.keep", given, KEEP_OPTIONS));
     return new KeptSidecar((initialize) => new Sidecar(options, initialize), prepare, { onDown, firstPauseMs });
   }
 
   constructor(given = {}, initialize = null) {
     this.#initialize = initialize;
-    const { command, binary, args = [], env, onLog, onProtocolError } = knownOptions("Sidecar.spawn", given, SPAWN_OPTIONS);
+    const { command, binary, args = [], env, onLog, onProtocolError } = typedOptions("Sidecar.spawn", knownOptions("Sidecar.spawn", given, SPAWN_OPTIONS));
     if (command && args?.length) process.emitWarning("args is ignored beside command: add the arguments to command", "KukuriWarning");
-    if (!command && typeof args === "string") throw new TypeError('args takes a list with one item for each argument, such as ["--config", path]');
     const [program, ...rest] = command ?? [findSidecar(binary, env ?? process.env), ...args];
     if (!command && !binary) this.#found = program;
     // Its own process group, so that the last step of close() reaches whatever it started.

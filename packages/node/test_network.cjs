@@ -1,5 +1,6 @@
 const { findSidecar } = require("./find.cjs");
 const { LineSplitter } = require("./lines.cjs");
+const { typedOptions } = require("./option_types.cjs");
 const { knownOptions } = require("./options.cjs");
 const runtime = require("./runtime.cjs");
 
@@ -9,7 +10,8 @@ class TestNetwork {
   #exited;
 
   static async start(options = {}) {
-    const { command, binary, env = process.env } = knownOptions("TestNetwork.start", options, ["command", "binary", "env"]);
+    const known = knownOptions("TestNetwork.start", options, ["command", "binary", "env"]);
+    const { command, binary, env = process.env } = typedOptions("TestNetwork.start", known);
     const [program, ...args] = command ?? [findSidecar(binary, env)];
     const network = new TestNetwork();
     const child = runtime.spawn(program, [...args, "serve", "dht"], { env, windowsHide: true });

@@ -5,6 +5,7 @@ import { listen } from "./bridge.mjs";
 import { Kukuri, TestNetwork } from "./client.mjs";
 import { inspect } from "./inspector/server.mjs";
 import { OPEN_OPTIONS } from "./kukuri.cjs";
+import { typedOptions, VITE_TYPES } from "./option_types.cjs";
 import { checkOptions } from "./options.mjs";
 import { failure, Permissions } from "./page/permissions.mjs";
 import { exposeSocket, serveChannel } from "./vite/channel.mjs";
@@ -19,7 +20,7 @@ const PROFILE = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}_-]{0,23}$/u;
 export function kukuri(given) {
   checkOptions("the kukuri plugin", given, [...OPEN_OPTIONS, "permissions", "allowPath", "inspector"]);
   if (!given?.app) throw new TypeError('the kukuri plugin needs the name of your application: kukuri({ app: "garden" })');
-  const { permissions, allowPath, inspector: isInspected = true, ...options } = given;
+  const { permissions, allowPath, inspector: isInspected = true, ...options } = typedOptions("the kukuri plugin", given, VITE_TYPES);
   /**
    * Newest first. When Vite restarts, it makes a new server before it closes the old one.
    * @type {Array<{ key: string, bridge: { url?: string, close(): Promise<void> }, profiles: Profiles, inspector?: { url: string, close(): void } }>}

@@ -37,6 +37,7 @@ FORKED = {
     "keep",
     "keychain",
     "moderation",
+    "open_options",
     "own_writes",
     "packaged",
     "page_feeds",
@@ -62,7 +63,7 @@ FORKED = {
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("changes", "early", "first_catch_up", "moderation", "packaged", "previews", "realms", "tables_edits"),
-    *("endings", "refusing", "safe_defaults", "signals"),
+    *("endings", "open_options", "refusing", "safe_defaults", "signals"),
     "secrets",
 }
 SUFFIX = ".test.mjs"

@@ -16,6 +16,7 @@ from kukuri_client.forks import Owner, keep_from_children
 from kukuri_client.keep import KeptSidecar
 from kukuri_client.launch import GRACE_S, Args, Command
 from kukuri_client.logs import Log, forward
+from kukuri_client.option_types import require_types
 from kukuri_client.outbox import Outbox
 from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
@@ -45,6 +46,7 @@ class Sidecar:
         ``log`` is a logger, or a function that takes each log line. By default the log goes to our stderr.
         The function must not raise, and in the async client it must not block either.
         """
+        require_types(command=command, args=args, env=env, log=log)
         line = launch.arguments(command, args)
         self._found = None if command else line[0]
         options = launch.options(launch.with_sigterm_grace(env), log)

@@ -9,6 +9,7 @@ from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING, Any, Protocol
 
 from kukuri_client.forks import Owner
+from kukuri_client.option_types import require_types
 from kukuri_client.patches import Patch
 from kukuri_client.provide import Provider, start_answer
 from kukuri_client.providers import Providers, Registration
@@ -47,6 +48,7 @@ class KeptSidecar:
         on_down: OnDown,
         first_pause_s: float,
     ) -> None:
+        require_types(on_down=on_down, first_pause_s=first_pause_s)
         self._spawn, self._prepare, self._on_down = spawn, prepare, on_down
         self._owner = Owner()
         self._waiters = Waiters()

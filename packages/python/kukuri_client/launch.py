@@ -26,8 +26,6 @@ Args = Sequence[Union[str, "os.PathLike[str]"]]
 
 def arguments(command: Command | None, args: Args = ()) -> list[str]:
     """Return ``args`` after a path, a whole command, or by default the program that is found."""
-    if isinstance(args, (str, bytes, os.PathLike)):
-        raise TypeError('args takes a list with one item for each argument, such as ["--config", path]')
     command = command or find_sidecar()
     line = [os.fspath(command)] if isinstance(command, (str, os.PathLike)) else list(command)
     require_executable(line[0])

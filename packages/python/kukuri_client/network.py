@@ -8,6 +8,7 @@ from typing import Protocol, TypeVar
 from kukuri_client import launch
 from kukuri_client.errors import SidecarExit
 from kukuri_client.forks import Owner, keep_from_children
+from kukuri_client.option_types import require_types
 from kukuri_client.session import Json, json_object
 
 T_co = TypeVar("T_co", covariant=True)
@@ -23,6 +24,7 @@ class TestNetwork:
     __test__ = False  # pytest would collect a class of this name
 
     def __init__(self, command: launch.Command | None = None, *, env: dict[str, str] | None = None) -> None:
+        require_types(command=command, env=env)
         self._process: subprocess.Popen[bytes] = subprocess.Popen(
             [*launch.arguments(command), "serve", "dht"], **launch.options(env, None)
         )

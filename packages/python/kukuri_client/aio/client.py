@@ -20,6 +20,7 @@ from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.feed import Feed
 from kukuri_client.forks import Owner
 from kukuri_client.launch import GRACE_S, Args, Command
+from kukuri_client.option_types import require_types
 from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.session import ENDING_S, TIMEOUT_S, Request, Session, timeout_of
@@ -41,6 +42,7 @@ class AsyncSidecar:
         env: dict[str, str] | None = None,
         log: logs.Log | None = None,
     ) -> None:
+        require_types(command=command, args=args, env=env, log=log)
         self._command, self._args, self._env, self._log = command, args, env, log
         self._found: str | None = None
         self._owner = Owner()

@@ -13,6 +13,7 @@ from kukuri_client.aio.provide import AsyncProvider, answer
 from kukuri_client.aio.subscription import AsyncNodeSubscription, AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.forks import Owner
+from kukuri_client.option_types import require_types
 from kukuri_client.patches import Patch
 from kukuri_client.providers import Providers, Registration
 from kukuri_client.restarts import OnDown, Restarts
@@ -49,6 +50,7 @@ class AsyncKeptSidecar:
         on_down: OnDown,
         first_pause_s: float,
     ) -> None:
+        require_types(on_down=on_down, first_pause_s=first_pause_s)
         self._spawn, self._prepare, self._on_down = spawn, prepare, on_down
         self._owner = Owner()
         self._waiters = AsyncWaiters()

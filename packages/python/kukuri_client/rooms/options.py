@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict
 
 from kukuri_client.names import tidy_name
+from kukuri_client.option_types import require_types
 from kukuri_client.rooms.checks import Schema, require_schema
 from kukuri_client.rooms.json_faults import require_json
 from kukuri_client.rooms.queries import require_well_formed
@@ -106,6 +107,7 @@ def initialize_params(
     config: Mapping[str, Any] | None,
 ) -> Json:
     """Return the params of ``initialize`` for every process of one node."""
+    require_types(network=network, data_dir=data_dir, ephemeral=ephemeral, config=config)
     merged = _merged(network.config if network else {}, config or {})
     params: Json = {"api_version": 1, "client": {"name": app}, "config": deepcopy(merged)}
     if data_dir is not None:
