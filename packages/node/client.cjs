@@ -5,7 +5,7 @@ const Module = require("node:module");
 const path = require("node:path");
 const { setTimeout: sleep } = require("node:timers/promises");
 
-const { RpcError, SidecarClosed, SidecarExit, SidecarTooOld } = require("./errors.cjs");
+const { HandlerError, RpcError, SidecarClosed, SidecarExit, SidecarTooOld } = require("./errors.cjs");
 const { findSidecar } = require("./find.cjs");
 const { KeptSidecar } = require("./keep.cjs");
 const { Kukuri } = require("./kukuri.cjs");
@@ -16,4 +16,4 @@ const { TestNetwork } = require("./test_network.cjs");
 
 Object.assign(runtime, { fs, Module, path, sleep, spawn });
 
-module.exports = { findSidecar, KeptSidecar, Kukuri, RpcError, Sidecar, SidecarClosed, SidecarExit, SidecarTooOld, TestNetwork, tidyName };
+module.exports = { findSidecar, HandlerError, KeptSidecar, Kukuri, RpcError, Sidecar, SidecarClosed, SidecarExit, SidecarTooOld, TestNetwork, tidyName };

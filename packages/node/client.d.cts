@@ -66,6 +66,12 @@ export declare class RpcError extends Error {
 }
 
 /**
+ * Throw it in a request handler to tell the member who has asked why. Of any other error, they get only "failed".
+ * @group Errors
+ */
+export declare class HandlerError extends Error {}
+
+/**
  * The process is gone; calls in flight may or may not have taken effect.
  * @group Errors
  */

@@ -15,7 +15,7 @@ import { fileURLToPath } from "node:url";
 
 import runtime from "./runtime.cjs";
 
-export { RpcError, SidecarClosed, SidecarExit, SidecarTooOld } from "./errors.cjs";
+export { HandlerError, RpcError, SidecarClosed, SidecarExit, SidecarTooOld } from "./errors.cjs";
 export { findSidecar } from "./find.cjs";
 export { KeptSidecar } from "./keep.cjs";
 export { Kukuri } from "./kukuri.cjs";

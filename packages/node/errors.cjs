@@ -41,6 +41,15 @@ class SidecarTooOld extends Error {
   }
 }
 
+/** As that of requests.mjs, which pages use. */
+class HandlerError extends Error {
+  name = "HandlerError";
+
+  get [Symbol.for("kukuri.HandlerError")]() {
+    return true;
+  }
+}
+
 const MAX_FRAME_BYTES = 1 << 20;
 const MESSAGE = { field: "payload_b64", limit: 786_048, kind: "message_too_large", code: 1301, advice: "offer it with `share` or `blob.add`" };
 const BLOB = { field: "data_b64", limit: 750 * 1024, kind: "blob_too_large", code: 1501, advice: "write it to a file and pass its path" };
@@ -56,4 +65,4 @@ function explained(error, method, params) {
   return { code: -32602, message: reason, data: { kind: "invalid_params", details: { path: "", reason } } };
 }
 
-module.exports = { explained, RpcError, SidecarClosed, SidecarExit, SidecarTooOld };
+module.exports = { explained, HandlerError, RpcError, SidecarClosed, SidecarExit, SidecarTooOld };

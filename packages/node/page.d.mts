@@ -37,6 +37,9 @@ export declare class KukuriError extends Error {
   is<Kind extends ErrorKind | PageErrorKind>(kind: Kind): this is { details: Kind extends keyof ErrorDetails ? ErrorDetails[Kind] : object };
 }
 
+/** Throw it in a request handler to tell the member who has asked why. Of any other error, they get only "failed". */
+export declare class HandlerError extends Error {}
+
 /** The rooms of this page. `close` ends their iterators; the sidecar belongs to the host and stays in the topics. */
 export interface Kukuri extends Rooms {
   call<M extends keyof Methods>(method: M, ...args: Arguments<M>): Promise<Methods[M]["result"]>;

@@ -5,6 +5,7 @@ import { findLink, portLink } from "./page/port.mjs";
 export { tidyName } from "./names.mjs";
 export { KukuriError } from "./page/client.mjs";
 export { userMessage } from "./page/user_message.mjs";
+export { HandlerError } from "./requests.mjs";
 
 /** @type {WeakMap<object, { link: import("./page/port.mjs").Link, open: () => Promise<unknown> }>} */
 const clients = new WeakMap();

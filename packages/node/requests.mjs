@@ -10,6 +10,18 @@ const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
 const MAX_ERROR_CHARS = 256; // what the member gets
 const CANCELLED = { code: 1003, kind: "cancelled", message: "the request was cancelled", retryable: true };
 
+// errors.cjs has the same class for `require`, so both are known by a mark.
+const FOR_CALLER = Symbol.for("kukuri.HandlerError");
+
+/** Throw it in a request handler to tell the member who has asked why. Of any other error, they get only "failed". */
+export class HandlerError extends Error {
+  name = "HandlerError";
+
+  get [FOR_CALLER]() {
+    return true;
+  }
+}
+
 export class Requests {
   #node;
   #room;
@@ -156,12 +168,17 @@ export class Requests {
     const [handler, controller] = [this.#handlers.get(event.name), new AbortController()];
     this.#running.set(event.request_id, controller);
     try {
-      if (!handler) return void (await this.#respond(event, { declined: true }));
+      if (!handler) return void (await this.#respond(event, { declined: true }).catch(() => {})); // The sidecar is gone.
       const answer = await handler(decode(fromBase64(event.payload_b64)), event.endpoint_id, controller.signal, event.person ?? undefined);
       if (this.#abandoned) return; // The handler was cut short, so its result is no answer.
-      await this.#respond(event, { payload_b64: toBase64(encode(answer ?? null, "an answer")) });
+      await this.#respond(event, { payload_b64: toBase64(encode(answer ?? null, "an answer")) }).catch((error) => {
+        if (!this.#node.isDeath(error)) throw error; // The request has ended with its process.
+      });
     } catch (error) {
-      if (!this.#abandoned) await this.#respond(event, { error: textOf(error) }).catch(() => {}); // The sidecar is gone.
+      // An accidental error can name local paths or quote secrets, so only the host sees it.
+      const isForCaller = error?.[FOR_CALLER] === true;
+      if (!isForCaller && !isAbort(error, controller.signal)) warn(`the handler of "${event.name}" has failed, and its caller gets only "failed": ${traceOf(error)}`);
+      if (!this.#abandoned) await this.#respond(event, { error: isForCaller ? textOf(error) : "failed" }).catch(() => {}); // The sidecar is gone.
     } finally {
       this.#running.delete(event.request_id);
     }
@@ -177,8 +194,15 @@ export class Requests {
   }
 }
 
-/** Anything can be thrown. The way through UTF-8 replaces half characters, which the sidecar would refuse. */
-function textOf(error) {
-  const text = [error?.message, error].find((one) => typeof one === "string") ?? "failed";
-  return new TextDecoder().decode(new TextEncoder().encode(text.slice(0, MAX_ERROR_CHARS)));
+/** Whether a handler has only given up because nobody waits for its answer. */
+const isAbort = (error, signal) => signal.aborted && (error === signal.reason || error?.name === "AbortError");
+
+/** Anything can be thrown, and only some browsers put the message into the stack. */
+function traceOf(error) {
+  if (Object(error) !== error) return String(error);
+  const [text, stack] = [error.message, error.stack].map((one) => (typeof one === "string" ? one : ""));
+  return (stack.includes(text) ? stack : `${text}\n${stack}`.trim()) || "it has thrown an object that is no Error";
 }
+
+/** The way through UTF-8 replaces half characters, which the sidecar would refuse. */
+const textOf = ({ message }) => new TextDecoder().decode(new TextEncoder().encode(String(message).slice(0, MAX_ERROR_CHARS) || "failed"));

@@ -685,7 +685,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   markRead(mark?: string, options?: MarkOptions): Promise<void>;
   /** Counts the messages of others that a mark does not cover. Edits and reactions count only with `folded: false`. */
   unread(mark?: string, filters?: Omit<MessageFilters, "unread"> & { signal?: AbortSignal }): Promise<number>;
-  /** Answers the members' requests of this name, also after a restart of the sidecar; null removes the handler. */
+  /** Answers the members' requests of this name, also after a restart of the sidecar; null removes the handler. Only the text of a `HandlerError` reaches them. */
   handle<Asked = any, Answer = unknown>(name: string, handler: RequestHandler<Asked, Answer> | null): Promise<void>;
   /**
    * Sends JSON or bytes, at most 1,024 bytes, straight to the members that listen. With a `key` only the newest value counts, and it

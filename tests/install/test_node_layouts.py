@@ -66,8 +66,8 @@ def test_import_and_require_give_the_same_objects(npm: EmptyProject) -> None:
         });"""
     npm.write({"both.cjs": code})
     assert npm.run("node both.cjs").split() == [
-        *("KeptSidecar", "Kukuri", "RpcError", "Sidecar", "SidecarClosed", "SidecarExit", "SidecarTooOld"),
-        *("TestNetwork", "findSidecar", "tidyName"),
+        *("HandlerError", "KeptSidecar", "Kukuri", "RpcError", "Sidecar", "SidecarClosed", "SidecarExit"),
+        *("SidecarTooOld", "TestNetwork", "findSidecar", "tidyName"),
     ]
 
 

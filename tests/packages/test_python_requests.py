@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import anyio
 import pytest
-from kukuri_client import Kukuri, RpcError, Sidecar, TestNetwork, aio
+from kukuri_client import HandlerError, Kukuri, RpcError, Sidecar, TestNetwork, aio
 
 from packages.test_python_lasting_rooms import KEY, restart
 from packages.test_python_rooms import ENV
@@ -40,6 +40,47 @@ def kind_of(call, *arguments, **more):
     with pytest.raises(RpcError) as caught:
         call(*arguments, **more)
     return caught.value.kind
+
+
+class SoldOut(HandlerError):
+    pass
+
+
+def fail(how, _member):
+    if how == "meant":
+        raise SoldOut("sold out")
+    return {"file": (ROOT / "no diary").read_text, "set": set, "large": lambda: "x" * 2_000_000}[how]()
+
+
+@pytest.mark.parametrize("client", ["blocking", "async"])
+def test_only_the_text_of_a_handler_error_reaches_the_caller(options, caplog, client):
+    hows = ("meant", "file", "set", "large")
+
+    def ask(invitation, member_id):
+        with Kukuri.open("requests-test", **options) as node:
+            room, errors = node.join(invitation), []
+            for how in hows:
+                with pytest.raises(RpcError) as caught:
+                    room.request(member_id, "ask", how)
+                errors.append((caught.value.kind, caught.value.details["reason"]))
+            return errors
+
+    async def serve():
+        async with aio.Kukuri.open("requests-test", **options) as node:
+            room = await node.join("shop", key=KEY)
+            await room.handle("ask", fail)
+            return await anyio.to_thread.run_sync(ask, await room.invite(), node.id)
+
+    if client == "async":
+        errors = anyio.run(serve)
+    else:
+        with Kukuri.open("requests-test", **options) as node:
+            room = node.join("shop", key=KEY)
+            room.handle("ask", fail)
+            errors = ask(room.invite(), node.id)
+    assert errors == [("handler_failed", reason) for reason in ("sold out", "failed", "failed", "failed")]
+    warned = [one for one in caplog.records if one.levelname == "WARNING" and "handler" in one.message]
+    assert [one.exc_info[0] for one in warned] == [FileNotFoundError, TypeError, RpcError]
 
 
 @pytest.mark.long

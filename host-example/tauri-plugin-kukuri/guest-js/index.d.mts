@@ -27,6 +27,9 @@ export interface CallOptions {
 
 export type PluginErrorKind = "closed" | "keychain_error" | "not_allowed" | "sidecar_ended" | "sidecar_missing" | "sidecar_too_old" | "timeout";
 
+/** Throw it in a request handler to tell the member who has asked why. Of any other error, they get only "failed". */
+export declare class HandlerError extends Error {}
+
 export declare class KukuriError extends Error {
   readonly kind: ErrorKind | PluginErrorKind;
   readonly retryable: boolean;

@@ -14,6 +14,7 @@ import { socketLink, tauriLink } from "./page/port.mjs";
 export { tidyName } from "./names.mjs";
 export { KukuriError } from "./page/client.mjs";
 export { userMessage } from "./page/user_message.mjs";
+export { HandlerError } from "./requests.mjs";
 
 let socket; // In a plain browser, the Vite plugin stands in for Tauri.
 const client = pageClient(() => (socket ??= socketLink()) ?? tauriLink(invoke));

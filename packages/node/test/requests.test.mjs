@@ -7,7 +7,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 
-import { Kukuri, RpcError, TestNetwork } from "../client.mjs";
+import { serve } from "../bridge.mjs";
+import { HandlerError, Kukuri, RpcError, TestNetwork } from "../client.mjs";
+import * as page from "../page.mjs";
 import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
 
@@ -41,7 +43,7 @@ test("members ask each other, and send to one alone", LIMIT, async (t) => {
   const ben = await two.join(await ada.invite());
   await Promise.all([ada, ben].map((room) => when(room, "members", (members) => members.length === 2)));
   await ben.handle("echo", async (data, from) => (data instanceof Uint8Array ? data : { data, from }));
-  await ben.handle("fail", (text) => Promise.reject(new Error(`${text}\ud83d`)));
+  await ben.handle("fail", (text) => Promise.reject(new HandlerError(`${text}\ud83d`)));
   await ben.handle("repeat", (count) => (count ? "x".repeat(count) : undefined));
 
   assert.deepEqual(await ada.request(two.id, "echo", { sku: 7 }), { data: { sku: 7 }, from: one.id });
@@ -96,6 +98,59 @@ test("members ask each other, and send to one alone", LIMIT, async (t) => {
   await gone;
   assert.ok(lastSignal.aborted);
 });
+
+/** Collects the warnings about handlers. */
+function warnings(t) {
+  const texts = [];
+  const hear = ({ message }) => message.includes("handler") && texts.push(message);
+  process.on("warning", hear);
+  t.after(() => process.off("warning", hear));
+  return texts;
+}
+
+for (const host of ["Node", "a page"]) {
+  test(`in ${host}, only the text of a HandlerError reaches the caller`, LIMIT, async (t) => {
+    const [one, two, { port1, port2 }] = [await open(t), await open(t), new MessageChannel()];
+    const bridge = serve(two, port1, { permissions: ["default", "talk"] });
+    t.after(() => bridge.close().then(() => port2.close()));
+    const [node, Meant] = host === "Node" ? [two, HandlerError] : [await page.connect(port2), page.HandlerError];
+    const ada = await one.join("shop", { key });
+    const ben = await node.join(await ada.invite());
+    await Promise.all([ada, ben].map((room) => room.members.length === 2 || when(room, "members", (members) => members.length === 2)));
+    const warned = warnings(t);
+    const reasonOf = async (handler) => {
+      await ben.handle("ask", handler);
+      const { kind, details } = await ada.request(two.id, "ask").then(assert.fail, (error) => error);
+      assert.equal(kind, "handler_failed");
+      return details.reason;
+    };
+
+    class SoldOut extends Meant {}
+    for (const Class of [Meant, SoldOut]) assert.equal(await reasonOf(() => Promise.reject(new Class("sold out"))), "sold out");
+    for (const wait of [(signal) => once(signal, "never", { signal }), (signal) => aborted(signal).then(() => signal.throwIfAborted())]) {
+      const controller = new AbortController();
+      let waiting;
+      await ben.handle("wait", (_data, _from, signal) => (controller.abort(), (waiting = wait(signal))));
+      await assert.rejects(ada.request(two.id, "wait", null, { signal: controller.signal }), { kind: "cancelled" });
+      await assert.rejects(waiting, { name: "AbortError" });
+    }
+    assert.equal(await reasonOf(() => Promise.reject(new Meant("later"))), "later");
+    assert.deepEqual(warned, []);
+
+    const accidents = [
+      [() => readFile(join(folder, "diary")), /ENOENT.*diary/],
+      [() => Promise.reject("a secret"), /a secret/],
+      [() => Promise.reject(null), /null/],
+      [() => Promise.reject(Object.assign(new Error("a secret"), { name: "HandlerError" })), /a secret/],
+      [() => ({ secret: new Set() }), /an answer has at \.secret/],
+      [() => "x".repeat(2_000_000), /bytes are too many/],
+    ];
+    for (const [handler, words] of accidents) {
+      assert.equal(await reasonOf(handler), "failed");
+      assert.match(warned.shift(), new RegExp(`^the handler of "ask" has failed.*${words.source}`));
+    }
+  });
+}
 
 test("a handler that was aborted with its room gives no answer", LIMIT, async (t) => {
   const asker = await open(t);

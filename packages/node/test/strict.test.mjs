@@ -99,7 +99,9 @@ for (const [where, node] of Object.entries(NODES)) {
     await assert.rejects(room.state.setMany(Promise.resolve({ k: 1 })), TypeError);
     await assert.rejects(node.join("other", { history: { max_age_ms: Infinity } }), /history has at \.max_age_ms Infinity/);
     await room.handle("ask", () => new Set());
-    await assert.rejects(room.request(node.id, "ask"), { kind: "handler_failed", message: /an answer is a Set/ });
+    const warned = new Promise((resolve) => process.on("warning", ({ message }) => message.startsWith("the handler") && resolve(message)));
+    await assert.rejects(room.request(node.id, "ask"), { kind: "handler_failed", details: { reason: "failed" } });
+    assert.match(await warned, /an answer is a Set/);
 
     const { messages } = await room.history({ folded: true });
     assert.deepEqual([messages.map(({ data }) => data), [...shown], room.me, (await room.fileUsage()).files], [[{ a: "good" }], ["good"], { x: 1 }, 0]);

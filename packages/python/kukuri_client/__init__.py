@@ -11,7 +11,7 @@
 
 from kukuri_client.account import Account
 from kukuri_client.client import Sidecar
-from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, SidecarTooOld
+from kukuri_client.errors import HandlerError, RpcError, SidecarClosed, SidecarExit, SidecarTooOld
 from kukuri_client.feed import MAX_WAITING_EVENTS, RestartedEvent
 from kukuri_client.find import find_sidecar
 from kukuri_client.keep import KeptSidecar
@@ -79,6 +79,7 @@ __all__ = [
     "Finding",
     "Forward",
     "Gap",
+    "HandlerError",
     "Invalid",
     "Invitation",
     "JoinRequest",

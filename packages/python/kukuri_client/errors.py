@@ -28,6 +28,10 @@ class RpcError(Exception):
         self.details: dict[str, Any] = data.get("details", {})
 
 
+class HandlerError(Exception):
+    """Raise it in a request handler to tell the caller why. Of any other error, they get only "failed"."""
+
+
 class SidecarExit(Exception):
     """The process is gone; calls in flight may or may not have taken effect."""
 

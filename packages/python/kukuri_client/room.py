@@ -121,6 +121,7 @@ class Room(RoomBase):
         Each call runs in a thread of its own. A handler with a parameter ``signal`` gets a
         ``threading.Event`` that is set once nobody waits for the answer.
         A handler with a further parameter ``person`` gets the member's person in a group.
+        The member gets the text of a ``HandlerError``. Any other error is logged, and they get "failed".
         """
         self._node._run(self._state.requests.handle(name, handler))
 

@@ -20,6 +20,7 @@ from kukuri_client import (
     Fetched,
     Finding,
     Gap,
+    HandlerError,
     Invitation,
     JoinRequest,
     Late,
@@ -119,5 +120,6 @@ __all__ += [
     "UnsentFile",
 ]
 __all__ += ["Caller", "Exposed", "Forward", "NodeSubscription", "Provider", "RestartedEvent", "StreamFailure"]
-__all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarClosed", "SidecarExit", "SidecarTooOld"]
+__all__ += ["HandlerError", "RpcError", "SidecarClosed", "SidecarExit", "SidecarTooOld"]
+__all__ += ["MAX_WAITING_EVENTS"]
 __all__ += ["find_sidecar", "tidy_name"]

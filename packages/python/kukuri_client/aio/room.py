@@ -119,6 +119,7 @@ class AsyncRoom(RoomBase):
 
         The handler may be async. Each call is a task, which is cancelled once nobody waits for the answer.
         A handler with a further parameter ``person`` gets the member's person in a group.
+        The member gets the text of a ``HandlerError``. Any other error is logged, and they get "failed".
         """
         await self._node._run(self._state.requests.handle(name, handler))
 

@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
-from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.errors import HandlerError, RpcError, SidecarExit
 from kukuri_client.rooms.steps import Call, Start, Steps, Tell, Turn, Until
 from kukuri_client.rooms.values import Sent, decode, encode
 from kukuri_client.session import TIMEOUT_S, Json
@@ -25,6 +25,7 @@ MAX_ERROR_CHARS = 256  # what the member gets
 SIGNAL_POLL_S = 0.02  # Nothing wakes a waiter when the application sets its event, so it looks this often.
 # The default of `to`. It is not None, so that a member that was looked up and not found is an error.
 EVERYBODY = "everybody in the room"
+_ACCIDENT = 'the handler of %r has failed, and its caller gets only "failed"'
 _CANCELLED = {
     "code": 1003,
     "message": "the request was cancelled",
@@ -194,12 +195,15 @@ class Requests:
             answer = yield Tell(lambda data: handler(data, event["endpoint_id"], **more), asked)
             if self._has_ended:
                 return
-            yield Call(
-                "topic.respond", {"request_id": request_id, "payload_b64": b64encode(encode(answer)).decode()}
-            )
-        except Exception as error:  # The member is told whatever the handler raises.
-            LOG.debug("the handler of %r has failed", event["name"], exc_info=True)
-            text = (str(error) or type(error).__name__)[:MAX_ERROR_CHARS]
+            payload_b64 = b64encode(encode(answer)).decode()
+            with suppress(RuntimeError, SidecarExit, TimeoutError):  # The request has ended with its process.
+                yield Call("topic.respond", {"request_id": request_id, "payload_b64": payload_b64})
+        except Exception as error:  # The member must not wait in vain, whatever the handler raises.
+            text = "failed"
+            if isinstance(error, HandlerError):
+                text = str(error)[:MAX_ERROR_CHARS] or text
+            else:  # An accidental error can name local paths or quote secrets, so only the host sees it.
+                LOG.warning(_ACCIDENT, event["name"], exc_info=True)
             if not self._has_ended:
                 yield from _respond(request_id, error=text.encode(errors="replace").decode())
         finally:
