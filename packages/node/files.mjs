@@ -1,6 +1,8 @@
 /** The calls behind a room's files. */
 import { isTable, requireJson } from "./payload.mjs";
 
+const IS_PATH = /[/\\]|^\.\.?$|^[a-z]:/i; // The last is a drive of Windows.
+
 /** Returns the params of `topic.join` for the option `mirror`. */
 export function mirrorParams(option) {
   if (option === undefined || option === null) return {};
@@ -40,6 +42,14 @@ export async function removeFile({ inTopic }, file) {
     if (error.kind !== "unknown_blob") throw error;
     return false;
   }
+}
+
+/** Throws if the sender's name for a file is a path on any system, as apps join it to a folder of theirs. */
+export function requirePlainName({ errorOf }, name) {
+  if (name === undefined || name === null || (typeof name !== "object" && !IS_PATH.test(name))) return;
+  const details = { operation: "write", reason: "the name is a path", name: typeof name === "string" ? name : JSON.stringify(name) };
+  const message = "the sender's name for this file is a path, which could lead out of your folder: pass { ...file, name } with a name of your own";
+  throw errorOf("blob.get", { code: 1506, kind: "file_error", message, retryable: false, details });
 }
 
 /** Fetches a file, into the store with the extension of `name` if the sidecar finds that safe. */

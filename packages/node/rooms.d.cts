@@ -735,7 +735,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   fileUsage(): Promise<{ files: number; storedBytes: number; mirroredBytes: number; spareBytes: number; trashBytes: number }>;
   /** Waits up to `timeoutMs` (30 s) until a keeper holds the file, and returns the keepers' most favourable answer. */
   kept(file: SharedFile, options?: { timeoutMs?: number }): Promise<"kept" | "wanted" | "dropped" | "unknown" | "no_keeper">;
-  /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */
+  /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. With a `path`, a `file.name` such as `../a` is a `file_error`. */
   fetch(file: SharedFile, options?: FetchOptions): Promise<{ path: string; bytes: Uint8Array | null }>;
   /** Downloads a file, and returns its content, which `share` takes. Only pictures, sound and video keep their MIME type. */
   blob(file: SharedFile, options?: Pick<FetchOptions, "onProgress" | "signal" | "wait">): Promise<Blob>;

@@ -4,8 +4,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
+import anyio
 import pytest
-from kukuri_client import Kukuri, RpcError, TestNetwork
+from kukuri_client import Kukuri, RpcError, TestNetwork, aio
 
 from kits.room_secrets import KEY_HEX, PASSWORD
 from packages.test_python_rooms import ENV, listen
@@ -47,6 +48,35 @@ def test_share_copies_unless_told_not_to_and_tells_when_an_original_is_lost(ours
     room.leave(discard=True, remove_files=True)
     assert paths(ours) == {}
     assert (tmp_path / "small").exists()
+
+
+def test_the_senders_name_for_a_file_cannot_lead_out_of_a_folder(open_node, tmp_path):
+    (downloads := tmp_path / "downloads").mkdir()
+    ada = open_node().join("names", key=KEY_HEX)
+    ben = open_node().join(ada.invite())
+    file = ada.share(b"rose", name="../outside.txt")
+    for name in (file["name"], "..\\outside.txt", "a/b", "..", ".", "D:outside.txt", [file["name"]]):
+        with pytest.raises(RpcError, match="a name of your own") as refused:
+            ben.fetch({**file, "name": name}, path=f"{downloads}/{name}", overwrite=True)
+        assert refused.value.kind == "file_error"
+    assert list(tmp_path.rglob("*")) == [downloads]
+    assert ben.fetch(file).bytes == b"rose"
+    for at, name in enumerate(("rose.txt", "..rose", "rose..", "12:30.png", "", None)):
+        assert ben.fetch({**file, "name": name}, path=downloads / str(at)).path.read_bytes() == b"rose"
+
+
+def test_the_async_client_refuses_such_a_name_too(tmp_path):
+    async def fetch(network):
+        async with aio.Kukuri.open("files-test", network=network, command=command(), env=ENV) as node:
+            room = await node.join("names", key=KEY_HEX, history=True)
+            file = await room.share(b"rose", name="../outside.txt")
+            with pytest.raises(RpcError, match="a name of your own"):
+                await room.fetch(file, path=tmp_path / "downloads" / file["name"])
+
+    (tmp_path / "downloads").mkdir()
+    with TestNetwork(command(), env=ENV) as network:
+        anyio.run(fetch, network)
+    assert not (tmp_path / "outside.txt").exists()
 
 
 def test_fetch_waits_for_the_file_and_leave_removes_it(open_node, ours, tmp_path):

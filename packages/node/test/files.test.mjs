@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
-import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 
+import { serve } from "../bridge.mjs";
 import { Kukuri, TestNetwork } from "../client.mjs";
+import { connect } from "../page.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
 import { newKey, PASSWORD } from "../testing/room_secrets.mjs";
 
@@ -35,6 +37,31 @@ test("share copies unless it is told not to, and tells when an original is lost"
   await room.leave({ discard: true, removeFiles: true });
   assert.deepEqual(await paths(ours), {});
 });
+
+for (const host of ["Node", "a page"]) {
+  test(`in ${host}, the sender's name for a file cannot lead out of a folder`, LIMIT, async (t) => {
+    const [node, { port1, port2 }] = [await Kukuri.open({ app: "files-test", network, command, env }), new MessageChannel()];
+    const bridge = serve(node, port1, { permissions: ["default", "talk", "files"], allowPath: () => true });
+    t.after(() => bridge.close().then(() => (port2.close(), node.close())));
+    const home = await mkdtemp(join(folder, "home-"));
+    const downloads = join(home, "downloads");
+    await mkdir(downloads);
+    const ada = await ours.join("names", { key: newKey() });
+    t.after(() => ada.leave({ discard: true, removeFiles: true }));
+    const ben = await (host === "Node" ? node : await connect(port2)).join(await ada.invite());
+    const file = await ada.share(new Uint8Array([7]), { name: "../outside.txt" });
+    for (const name of [file.name, "..\\outside.txt", "/outside.txt", "a/b", "..", ".", "D:outside.txt", [file.name]]) {
+      const fetched = ben.fetch({ ...file, name }, { path: join(downloads, `${name}`), overwrite: true });
+      await assert.rejects(fetched, { kind: "file_error", message: /a name of your own/ }, `${name}`);
+    }
+    assert.deepEqual(await readdir(home, { recursive: true }), ["downloads"]);
+    assert.deepEqual((await ben.fetch(file)).bytes, new Uint8Array([7]));
+    for (const [at, name] of ["rose.txt", "..rose", "rose..", "12:30.png", "", undefined, null].entries()) {
+      await ben.fetch({ ...file, name }, { path: join(downloads, `${at}`) });
+      assert.deepEqual([...(await readFile(join(downloads, `${at}`)))], [7]);
+    }
+  });
+}
 
 test("fetch waits for the file, and leave removes it", LIMIT, async (t) => {
   const node = await Kukuri.open({ app: "files-test", network, command, env });

@@ -12,6 +12,8 @@ from kukuri_client.session import Json
 
 InTopic = Callable[..., Steps[Json]]
 
+_IS_PATH = re.compile(r"[/\\]|\A\.\.?\Z|\A[A-Za-z]:")  # The last is a drive of Windows.
+
 
 def remove_file(call: InTopic, file: Mapping[str, Any]) -> Steps[bool]:
     """Return whether the room had the file."""
@@ -24,6 +26,18 @@ def remove_file(call: InTopic, file: Mapping[str, Any]) -> Steps[bool]:
             raise
         return False
     return True
+
+
+def require_plain_name(name: object) -> None:
+    """Raise RpcError if the sender's name for a file is a path on any system, as apps join it to a folder."""
+    if _IS_PATH.search(str(name)):
+        message = (
+            "the sender's name for this file is a path, which could lead out of your folder: "
+            'pass {**file, "name": name} with a name of your own'
+        )
+        details = {"operation": "write", "reason": "the name is a path", "name": str(name)}
+        data = {"kind": "file_error", "details": details}
+        raise RpcError("blob.get", {"code": 1506, "message": message, "data": data})
 
 
 def get_file(call: InTopic, params: Json, name: object, wait: bool) -> Steps[Json]:
