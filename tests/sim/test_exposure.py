@@ -1,6 +1,7 @@
 """Only peers with whom a node shares something get packets from it, and members still meet."""
 
 from asyncio import gather, sleep
+from base64 import b64encode
 from collections import Counter
 from contextlib import suppress
 from functools import partial
@@ -268,6 +269,49 @@ async def test_whoever_fetches_by_a_ticket_for_everybody_goes_direct(town):
     ticket = (await ada.call("blob.add", path=str(path)))["ticket"]
     await eve.call("blob.get", ticket=ticket)
     assert sent(ada, eve) > 500
+
+
+@pytest.mark.parametrize("way", ["fetched in a room", "added in a room", "fetched without a room"])
+@in_town
+async def test_a_stranger_gets_any_other_public_file_only_through_the_relay(town, way):
+    sent = watch(town)
+    ada, ben, eve = await laptops(town, 3)
+    await sleep(20)
+    room = {}
+    if way != "fetched without a room":
+        await gather(ada.join(topic="square"), ben.join(topic="square"))
+        room = {"topic_id": (await ada.call("topic.list"))["topics"][0]["topic_id"]}
+    picture = b64encode(town.rng.randbytes(200_000)).decode()
+    added = await (ada if way == "added in a room" else ben).call("blob.add", data_b64=picture, **room)
+    await ada.call("blob.get", ticket=added["ticket"], **room)
+    if room:
+        await ada.call("topic.leave", discard=True, **room)
+    await ben.quit()
+    await relocate(ada)
+    await sleep(20)
+    got = await eve.call("blob.get", hash=added["hash"], peers=[ada.id])
+    await sleep(20)
+    assert (got["data_b64"], sent(ada, eve)) == (picture, 0)
+
+
+@pytest.mark.parametrize("way", ["in a room", "in a folder"])
+@in_town
+async def test_a_public_rooms_member_and_the_fetcher_of_a_folders_file_go_direct(town, way):
+    sent = watch(town)
+    ada, ben = await laptops(town, 2)
+    await sleep(20)
+    (path := town.new_folder() / "film").write_bytes(town.rng.randbytes(2_000_000))
+    room = {}
+    if way == "in a room":
+        await gather(ada.join(topic="square"), ben.join(topic="square"))
+        room = {"topic_id": (await ada.call("topic.list"))["topics"][0]["topic_id"]}
+        await sleep(20)
+    film = (await ada.call("blob.add", path=str(path), **room))["hash"]
+    if way == "in a folder":
+        await ada.call("blob.remove", hash=film)
+        await ada.call("blob.add", path=str(path.parent))
+    await ben.call("blob.get", hash=film, peers=[ada.id], **room)
+    assert sent(ada, ben) > 500
 
 
 @pytest.mark.parametrize(

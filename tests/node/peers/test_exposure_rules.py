@@ -11,6 +11,9 @@ from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.exposure import FAREWELL_S, GUEST_S, MAX_GUESTS, Exposure
 from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords
 from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.proto.pins import PinKind
+from kukuri_sidecar.rooms.blobs.records import EVERYBODY, NO_TOPIC, Held, Pin
+from kukuri_sidecar.rooms.blobs.uploads import earns_direct_path
 from kukuri_sidecar.wire.addr import MAPPED_PREFIX, HostPort, SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
 
@@ -206,3 +209,22 @@ def test_a_connection_that_closes_during_its_farewell_is_not_ended_twice():
     node.exposure.watch(connection := node.connect())
     connection.abandon("closed by the peer")
     node.wait(FAREWELL_S)
+
+
+@table(
+    ("audiences", "pins", "earns"),
+    {
+        "added without a room": ([EVERYBODY], [Pin(NO_TOPIC, PinKind.ADDED)], True),
+        "fetched without a room": ([EVERYBODY], [Pin(NO_TOPIC, PinKind.FETCHED)], False),
+        "added in a public room": ([EVERYBODY], [Pin("ab", PinKind.ADDED)], False),
+        "added in both ways": (
+            [EVERYBODY],
+            [Pin("ab", PinKind.ADDED), Pin(NO_TOPIC, PinKind.ADDED)],
+            True,
+        ),
+        "with the proof of a private room": ([EVERYBODY, "ab"], [Pin("ab", PinKind.FETCHED)], True),
+    },
+)
+def test_which_fetch_earns_a_direct_path(audiences, pins, earns):
+    offers = [Held(1, 0, None, tuple(audiences), (pin,)) for pin in pins]
+    assert earns_direct_path(audiences, offers) is earns

@@ -20,11 +20,12 @@ from kukuri_sidecar.node.service import Signal
 from kukuri_sidecar.node.topics.admission import admits, is_entitled
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs.constants import ALPN, MAX_UPLOADS
 from kukuri_sidecar.rooms.blobs.files import Source
 from kukuri_sidecar.rooms.blobs.folder_transfers.response import FolderResponse
 from kukuri_sidecar.rooms.blobs.progress import Progress
-from kukuri_sidecar.rooms.blobs.records import EVERYBODY
+from kukuri_sidecar.rooms.blobs.records import EVERYBODY, NO_TOPIC, Held
 from kukuri_sidecar.rooms.blobs.store import Store
 from kukuri_sidecar.rooms.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.wire.bao import GROUP_CHUNKS, LAST_CHUNK, SIZE_BYTES, Node, walk
@@ -117,7 +118,8 @@ class Uploads:
         if get.children or EVERYBODY not in audiences:  # A public list of hashes can name a room's files.
             rooms = [self._topics.find(TopicId.from_hex(one)) for one in audiences if one != EVERYBODY]
             stream.is_allowed = lambda: all(one and is_entitled(one, peer) for one in rooms)
-        self._peers.exposure.welcome(peer)
+        if earns_direct_path(audiences, store.offers_of(get.hash)):
+            self._peers.exposure.welcome(peer)
         self._peers.leases.hold(peer, stream, ALPN)
         if stream.id == 0 and self._refunds.take(anyio.current_time()):
             self._peers.refund_handshake(connection)
@@ -245,6 +247,15 @@ class Uploads:
 
     def _backlog_bytes(self) -> int:
         return min(ONE_BACKLOG_BYTES, SHARED_BACKLOG_BYTES // max(1, self.running.total()))
+
+
+def earns_direct_path(audiences: list[str], offers: list[Held]) -> bool:
+    """Return whether a fetcher in these audiences may see our address, although no topic may know it yet.
+
+    The hash of a public room's file is no secret, and would let anybody follow those who have opened it.
+    """
+    has_proved_room = any(one != EVERYBODY for one in audiences)
+    return has_proved_room or any(held.has(NO_TOPIC, PinKind.ADDED) for held in offers)
 
 
 def _acked(stream: Stream) -> int:
