@@ -685,7 +685,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   markRead(mark?: string, options?: MarkOptions): Promise<void>;
   /** Counts the messages of others that a mark does not cover. Edits and reactions count only with `folded: false`. */
   unread(mark?: string, filters?: Omit<MessageFilters, "unread"> & { signal?: AbortSignal }): Promise<number>;
-  /** Answers the members' requests of this name, also after a restart of the sidecar; null removes the handler. */
+  /** Answers the members' requests of this name, also after a restart of the sidecar; null removes the handler. Only the text of a `HandlerError` reaches them. */
   handle<Asked = any, Answer = unknown>(name: string, handler: RequestHandler<Asked, Answer> | null): Promise<void>;
   /**
    * Sends JSON or bytes, at most 1,024 bytes, straight to the members that listen. With a `key` only the newest value counts, and it
@@ -735,7 +735,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   fileUsage(): Promise<{ files: number; storedBytes: number; mirroredBytes: number; spareBytes: number; trashBytes: number }>;
   /** Waits up to `timeoutMs` (30 s) until a keeper holds the file, and returns the keepers' most favourable answer. */
   kept(file: SharedFile, options?: { timeoutMs?: number }): Promise<"kept" | "wanted" | "dropped" | "unknown" | "no_keeper">;
-  /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */
+  /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. With a `path`, a `file.name` such as `../a` is a `file_error`. */
   fetch(file: SharedFile, options?: FetchOptions): Promise<{ path: string; bytes: Uint8Array | null }>;
   /** Downloads a file, and returns its content, which `share` takes. Only pictures, sound and video keep their MIME type. */
   blob(file: SharedFile, options?: Pick<FetchOptions, "onProgress" | "signal" | "wait">): Promise<Blob>;
