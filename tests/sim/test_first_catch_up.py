@@ -8,6 +8,7 @@ import pytest
 from kits import account_kit
 from kits.newcomer_kit import BUDGET, SLOW, answers_at_once, fill, get, newcomer
 from kukuri_sidecar.errors import NotCaughtUp, UnknownTopic
+from kukuri_sidecar.events import StateSyncedEvent
 from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.rooms.backup.writing import back_up
 from kukuri_sidecar.rooms.shared_state.first_catch_up import WAIT_S
@@ -16,6 +17,7 @@ from sim.town.internet import Line
 from sim.town.town import in_town
 
 CRAWLING = Line(down_kbit=200, round_trip_s=0.04)
+PRIVATE = {"key_hex": Random(0).randbytes(32).hex()}
 
 
 async def filled(town, count=10):
@@ -31,6 +33,18 @@ async def refusal_s(town, device):
         assert isinstance(error, NotCaughtUp)
         assert "`partial: true`" in error.message
     return town.now - began
+
+
+def ends_heard(device):
+    """Return a list that gets each `state.synced` without `partial` from now on."""
+    ends = []
+
+    def hear(event):
+        if isinstance(event, StateSyncedEvent) and not event.partial:
+            ends.append(event)
+
+    device.laptop.on_event = hear
+    return ends
 
 
 async def stranded(town, count=1):
@@ -205,8 +219,11 @@ async def test_an_empty_group_and_its_creator_answer(town):
 async def test_a_removed_device_reads_what_it_has(town):
     ada = await filled(town)
     ben = await newcomer(town, ada, CRAWLING)
+    ends = ends_heard(ben)
+    assert (await ben.call("state.list", partial=True))["partial"]
     await ada.call("group.remove", endpoint_id=ben.laptop.id)
     await sleep(10)
+    assert ends
     assert await get(ben) is None
     await answers_at_once(town, ben)
 
@@ -241,3 +258,54 @@ async def test_a_room_by_name_waits_only_while_it_is_supplied(town, line, found)
     began = town.now
     assert await get(ben) == found
     assert town.now - began < WAIT_S + 0.1
+
+
+async def invited(town, line=SLOW, **room):
+    """Return Ada with a budget in a room that is no group, Ben who has not joined yet, and an invitation."""
+    ada, ben = await start(town), await start(town, line=line)
+    ada.topic_id = ben.topic_id = await ada.laptop.join(topic="flat", state={}, **room)
+    await fill(ada, 0)
+    return ada, ben, (await ada.call("topic.invite"))["invitation"]
+
+
+@pytest.mark.parametrize(
+    ("room", "line"),
+    [(PRIVATE, SLOW), ({}, SLOW), (PRIVATE, Line(round_trip_s=1.6))],
+    ids=["private", "public", "far"],
+)
+@in_town
+async def test_a_read_just_after_a_join_by_invitation_waits_for_the_inviter(town, room, line):
+    _, ben, invitation = await invited(town, line, **room)
+    await ben.laptop.join(invitation=invitation)
+    value, page = await gather(get(ben), ben.call("state.list"))
+    assert (value, len(page["entries"])) == (BUDGET, 1)
+
+
+@pytest.mark.parametrize(("why", "most_s"), [("away", WAIT_S), ("left", 7), ("offline", 1)])
+@in_town
+async def test_a_first_dial_that_finds_nobody_ends_the_wait_and_says_so(town, why, most_s):
+    ada, ben, invitation = await invited(town, **PRIVATE)
+    if why == "offline":
+        await ben.laptop.call("node.set_offline", offline=True)
+    else:
+        await (ada.laptop.quit() if why == "away" else ada.call("topic.leave", discard=True))
+    await ben.laptop.join(invitation=invitation)
+    ends = ends_heard(ben)
+    was_partial = "partial" in await ben.call("state.list", partial=True)
+    assert was_partial or why == "offline"
+    await sleep(most_s)
+    assert len(ends) == was_partial
+    await answers_at_once(town, ben)
+
+
+@in_town
+async def test_the_loss_of_the_only_supplier_is_announced_as_an_end(town):
+    ada, ben, invitation = await invited(town, CRAWLING, **PRIVATE, max_message_bytes=1 << 18)
+    await fill(ada)
+    await ben.laptop.join(invitation=invitation)
+    await sleep(5)
+    ends = ends_heard(ben)
+    assert (await ben.call("state.list", partial=True))["partial"]
+    await ada.laptop.kill()
+    await sleep(60)
+    assert [one.complete for one in ends] == [False]

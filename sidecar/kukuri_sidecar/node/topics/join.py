@@ -71,6 +71,8 @@ class JoinSupervisor:
         self._rest_until = -inf
         self._hurry = TokenBucket(HURRY_PER_S, HURRY_BURST)
         self.neighbors: OrderedSet[EndpointId] = OrderedSet()
+        # Until a neighbour comes. Key: a bootstrap peer whose dial has not failed. Value: when it was named.
+        self.first_dials: dict[EndpointId, float] = {}
         # The number of join attempts so far, including those that had no candidate to contact.
         self.attempts = 0
         self.last_error: str | None = None  # The kind of error that ended the latest dial.
@@ -132,6 +134,8 @@ class JoinSupervisor:
             if by_host:
                 self._named.add(candidate)
                 self._rest_until = -inf
+                if not self.neighbors:
+                    self.first_dials.setdefault(candidate, now)
             is_asked = self._is_trying and candidate in self._asked
             if (is_fresh or by_host) and not self.neighbors and not is_asked:
                 self._news.add(candidate)
@@ -171,6 +175,7 @@ class JoinSupervisor:
         self._note_member(peer)
         for group in (self._news, self._present, self._asked, self._asked_twice, self._turns):
             group.clear()
+        self.first_dials.clear()
         self._news_at, self._rest_until = inf, -inf
         self._failures = 0
         self._is_trying = False
@@ -199,6 +204,7 @@ class JoinSupervisor:
 
     def unreachable(self, peer: EndpointId, now: float) -> None:
         """Record a failed dial. End the current join attempt if every peer that we tried is unreachable."""
+        self.first_dials.pop(peer, None)
         if peer in self._asked:
             self._asked.discard(peer)
             self._asked_twice.discard(peer)
@@ -308,3 +314,4 @@ class JoinSupervisor:
             group.discard(peer)
         self._present.pop(peer, None)
         self._turns.pop(peer, None)
+        self.first_dials.pop(peer, None)

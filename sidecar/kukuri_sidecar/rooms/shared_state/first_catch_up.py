@@ -10,6 +10,8 @@ Invariants:
    Neither does a fetch that has begun before it took that word back, or one that was cut short.
 3. If there is no other device, or we have fetched all from each one, nobody has more, and `partial` ends.
 4. Only a group refuses a read, and not one from which this device is removed.
+5. Other topics are partial only during the first dial of the peers that the host named, and while supplied.
+6. A host that was told `partial` is told of its end, whatever ends it.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ from kukuri_sidecar.errors import NotCaughtUp, UnknownTopic
 from kukuri_sidecar.net.bell import Bell
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.state_exchange import StateExchange
+from kukuri_sidecar.rooms.replication.handover import CONNECT_S
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -33,7 +36,10 @@ _REMEDY = "try again later, or pass `partial: true` to read only what has arrive
 
 
 class FirstCatchUp:
-    """One topic's stage. ``save`` is called once, to have the mark cleared; answer it with ``saved``."""
+    """One topic's stage. ``save`` is called once, to have the mark cleared; answer it with ``saved``.
+
+    ``wake`` asks for a poll, which calls ``update`` and looks at ``owes_end`` and ``deadline``.
+    """
 
     def __init__(
         self,
@@ -41,6 +47,7 @@ class FirstCatchUp:
         exchange: StateExchange,
         is_connected: Callable[[EndpointId], object],
         save: Callable[[], None],
+        wake: Callable[[], None],
         *,
         is_partial: bool,
     ) -> None:
@@ -51,6 +58,9 @@ class FirstCatchUp:
         self._others: dict[EndpointId, bool] = {}  # As ``TopicAccess.others``.
         self._drained: set[EndpointId] = set()  # We have fetched all from them since ``_others`` changed.
         self._others_at = inf
+        self._answered_at: dict[EndpointId, float] = {}  # When we first saw a first dial's connection.
+        self._has_told_partial = False
+        self._wake = wake
         self._news = Bell()
         self._is_closed = False
 
@@ -74,10 +84,30 @@ class FirstCatchUp:
 
     def update(self, now: float) -> None:
         """Follow the exchange and the group's log."""
+        dialled = filter(self._is_connected, self._topic.join.first_dials)
+        self._answered_at = {peer: self._answered_at.get(peer, now) for peer in dialled}
         if self.stage == "partial" and not self._is_closed and self._has_ended(now):
             self.stage = "saving"
             self._take_warnings_back(now)
             self._save()
+
+    def deadline(self, now: float) -> float:
+        """Return when to look again, as `partial` may end without a frame of the exchange."""
+        if self.stage != "partial":
+            return inf
+        if self._topic.access.has_persons:
+            return until if now < (until := self._others_at + WAIT_S) else inf
+        return now + LOOK_S if self._has_told_partial and self._is_dialling(now) else inf
+
+    @property
+    def owes_end(self) -> bool:
+        """Whether the host has yet to hear that `partial` has ended."""
+        return self._has_told_partial and not self.is_partial
+
+    def announce(self) -> bool:
+        """Return the `partial` of a `state.synced` that is sent now."""
+        self._has_told_partial = self.is_partial
+        return self._has_told_partial
 
     def saved(self) -> None:
         """Go on even if the commit has failed, as the next one clears the mark."""
@@ -103,7 +133,15 @@ class FirstCatchUp:
             return False
         if self._topic.access.has_persons:
             return not self._topic.access.is_removed
-        return self._exchange.is_supplied(anyio.current_time())
+        now = anyio.current_time()
+        return self._is_dialling(now) or self._is_meeting(now) or self._exchange.is_supplied(now)
+
+    def tell(self) -> bool:
+        """Return the `partial` of a result. If that is true, its end will be announced."""
+        if (is_partial := self.is_partial) and not self._has_told_partial:
+            self._has_told_partial = True
+            self._wake()
+        return is_partial
 
     def holds_reads(self) -> bool:
         """Return whether it is too early to call a key missing. That answer must also hold after a kill."""
@@ -142,6 +180,17 @@ class FirstCatchUp:
         if any(began_at >= self._whole_since.get(peer, -inf) for peer, began_at in fetched.items()):
             return True
         return access.has_persons and not self._may_have_more(now)
+
+    def _is_dialling(self, now: float) -> bool:
+        """A peer that has left the topic takes the call, but never becomes our neighbour."""
+        return self._topic.is_open and any(
+            now < min(named_at + WAIT_S, self._answered_at.get(peer, inf) + CONNECT_S)
+            for peer, named_at in self._topic.join.first_dials.items()
+        )
+
+    def _is_meeting(self, now: float) -> bool:
+        """A dialled peer can become our neighbour before it has said that it keeps the state."""
+        return bool(self._topic.join.named and self._exchange.partners) and self._exchange.synced(now) is None
 
     def _may_have_more(self, now: float) -> bool:
         """A keeper that is connected may be about to become our neighbour, and so gets some time."""

@@ -89,7 +89,7 @@ class Replica(LocalCopy):
         if store.is_partial is None:  # The disk has failed, and a newcomer's file would have the mark.
             store.is_partial = topic.is_newcomer
         self.first_catch_up = FirstCatchUp(
-            topic, self.exchange, sender.links.get, self._save_whole, is_partial=store.is_partial
+            topic, self.exchange, sender.links.get, self._save_whole, self.wake, is_partial=store.is_partial
         )
         self._backlogged = backlogged
         self._calls: deque[HostCall] = deque()  # They stay here until they have ended.
@@ -536,8 +536,11 @@ class Replica(LocalCopy):
     def _report(self, event: Event) -> None:
         """Pass on the end of catching up under the state's name, and leave out its progress."""
         if isinstance(event, TopicSyncedEvent):
-            is_partial = self.first_catch_up.is_partial or UNSET
-            self._context.emit(StateSyncedEvent(event.topic_id, event.complete, self.is_full, is_partial))
+            self._tell_synced(complete=event.complete)
+
+    def _tell_synced(self, *, complete: bool) -> None:
+        is_partial = self.first_catch_up.announce() or UNSET
+        self._context.emit(StateSyncedEvent(self.topic.topic_id.hex(), complete, self.is_full, is_partial))
 
     def _poll(self, now: float) -> None:
         self._has_written = False
@@ -557,7 +560,9 @@ class Replica(LocalCopy):
             synced and Synced(synced.complete and not self.is_full, self.is_full),
             is_alone=not exchange.partners,
         )
-        due_at = exchange.deadline(now)
+        if self.first_catch_up.owes_end:
+            self._tell_synced(complete=bool(self.catch_up.synced and self.catch_up.synced.complete))
+        due_at = min(exchange.deadline(now), self.first_catch_up.deadline(now))
         due_at = due_at if due_at > now else now + self._pause_s(now)
         is_early = now < self._commit_at
         self._context.timer_queue.set(self, min(due_at, self._commit_at) if is_early else due_at, self._poll)
