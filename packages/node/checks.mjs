@@ -7,6 +7,7 @@ import { warn } from "./warnings.mjs";
 /** @import { RoomEntry, RoomMessage, RoomSignal, StandardSchema } from "./rooms.d.cts" */
 /** @typedef {{ messages?: StandardSchema, state?: ByPrefix, signals?: ByPrefix }} Schemas */
 /** @typedef {[prefix: string, schema: StandardSchema][]} ByPrefix */
+/** @typedef {{ key: string, value: unknown, reason: string }} Refusal */
 
 export const MAX_REPORTED = 10_000;
 const USAGE = 'schema is { messages, state, signals }, each a Standard Schema such as one of Zod; state and signals may be { "prefix/": schema }';
@@ -47,6 +48,8 @@ export class Checks {
   #schemas = {};
   #updates = hotUpdates();
   #reported = new Set();
+  /** @type {WeakMap<RoomEntry, Refusal>} */
+  #refusals = new WeakMap();
   #hasWarned = false;
   #room;
 
@@ -143,6 +146,11 @@ export class Checks {
     return this.#schemas.state ? await Promise.all(entries.map((entry) => this.#entry(entry))) : entries;
   }
 
+  /** Tells an invalid result of `entries` from a deleted one. @param {RoomEntry} entry */
+  refusalOf(entry) {
+    return this.#refusals.get(entry);
+  }
+
   /**
    * Returns the entries with the schemas' output, or null if one is invalid or its schema is asynchronous.
    * @param {RoomEntry[]} entries
@@ -170,8 +178,11 @@ export class Checks {
     const schema = entry.value !== undefined && this.#schemaOf(key);
     if (!schema) return entry;
     const { value, issues } = await validate(schema, entry.value);
-    if (issues) this.#report(`${author} ${time} ${key}`, entry, { key, value: entry.value, reason: reasonOf(issues) });
-    return { ...entry, value: issues ? undefined : value };
+    if (!issues) return { ...entry, value };
+    const [hidden, refusal] = [{ ...entry, value: undefined }, { key, value: entry.value, reason: reasonOf(issues) }];
+    this.#report(`${author} ${time} ${key}`, entry, refusal);
+    this.#refusals.set(hidden, refusal);
+    return hidden;
   }
 
   /** @param {string} key */

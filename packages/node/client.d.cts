@@ -58,11 +58,12 @@ type Arguments<M extends keyof Methods> = M extends MethodWithoutParams
  */
 export declare class RpcError extends Error {
   readonly code: number;
-  readonly kind: ErrorKind;
+  /** `invalid` is the client's own, with the code 0: the room's schema refuses a stored value. */
+  readonly kind: ErrorKind | "invalid";
   readonly retryable: boolean;
   readonly details: Record<string, unknown>;
   /** Tests `kind`, and narrows `details` to those of that kind. */
-  is<Kind extends ErrorKind>(kind: Kind): this is { details: Kind extends keyof ErrorDetails ? ErrorDetails[Kind] : {} };
+  is<Kind extends ErrorKind | "invalid">(kind: Kind): this is { details: Kind extends keyof ErrorDetails ? ErrorDetails[Kind] : {} };
 }
 
 /**

@@ -26,7 +26,7 @@ export interface CallOptions {
   signal?: AbortSignal;
 }
 
-export type PageErrorKind = "closed" | "keychain_error" | "not_allowed" | "sidecar_ended" | "sidecar_missing" | "sidecar_too_old" | "timeout";
+export type PageErrorKind = "closed" | "invalid" | "keychain_error" | "not_allowed" | "sidecar_ended" | "sidecar_missing" | "sidecar_too_old" | "timeout";
 
 /** The call failed. Switch on `kind`; `message` is for humans. */
 export declare class KukuriError extends Error {

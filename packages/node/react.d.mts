@@ -5,7 +5,7 @@
 import type { ComponentProps, ReactElement, ReactNode } from "react";
 
 import type { AccountInfo, CountOptions, FoldedMessage, Room, RoomEntry, RoomInvitation, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, RoomSignal, SharedFile } from "./rooms.d.cts";
-import type { AccountActions, FileProgress, InRoom, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, UnreadFilters, WindowOptions } from "./stores.d.mts";
+import type { AccountActions, EntrySnapshot, FileProgress, InRoom, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, UnreadFilters, WindowOptions } from "./stores.d.mts";
 import type { Binding } from "./tinybase.d.mts";
 
 export type { RoomInfo, Snapshot, Status, SyncInfo } from "./stores.d.mts";
@@ -38,7 +38,7 @@ export declare function useUnread(room: MaybeRoom, mark?: string, filters?: Unre
 /** The entries of the state whose keys begin with `prefix`, in key order. An unchanged entry stays the same object. */
 export declare function useEntries<Value = any>(room: MaybeRoom<any, Value>, prefix?: string): Snapshot<readonly RoomEntry<Value>[]>;
 /** One entry of the state, or undefined if the key has no value. */
-export declare function useEntry<Value = any>(room: MaybeRoom<any, Value>, key: string): Snapshot<RoomEntry<Value> | undefined>;
+export declare function useEntry<Value = any>(room: MaybeRoom<any, Value>, key: string): EntrySnapshot<Value>;
 /** The devices that are online, this one first. */
 export declare function useMembers(room: MaybeRoom): Snapshot<readonly RoomMember[]>;
 /** A group's people, online or not. */

@@ -503,7 +503,7 @@ export interface SharedState<Value = any, ValueIn = any> {
   setMany(changes: Record<string, Written<Value, ValueIn> | undefined> | Iterable<readonly [string, Written<Value, ValueIn> | undefined]>): Promise<void>;
   /** Deletes a key for all members. */
   delete(key: string): Promise<void>;
-  /** Any member may have written the value: check it before you use it. */
+  /** Any member may have written the value: check it before you use it. If the room's schema refuses it, this and `entry` fail with `invalid`. */
   get(key: string, options?: StateReadOptions): Promise<Value | undefined>;
   /** Returns a key's value with its author and time. */
   entry(key: string, options?: StateReadOptions): Promise<RoomEntry<Value> | undefined>;

@@ -26,6 +26,7 @@ export class State {
   #node;
   #room;
   #watches = new Set();
+  #withInvalid = new WeakSet(); // the watches that get invalid entries
   #screens = new Set();
   #writes;
   #isFull = false;
@@ -90,7 +91,23 @@ export class State {
   async #read(what, key, options) {
     checkOptions(what, options, ["partial", "signal"]);
     const [entry] = await this.#entries([await this.#get(key, options.partial, options.signal)]);
+    const refusal = entry && this.#room.checks.refusalOf(entry);
+    if (refusal) throw this.#invalid(refusal);
     return entry?.value === undefined ? undefined : entry;
+  }
+
+  /** The sidecar knows no schema, so this error has none of its codes. */
+  #invalid(details) {
+    const message = `the value of "${details.key}" does not fit the room's schema (${details.reason}): a newer app may have written it, so do not replace it with a default`;
+    return this.#node.errorOf("state.get", { code: 0, kind: "invalid", message, retryable: false, details });
+  }
+
+  /** An invalid entry gets `error`, and the value null, so that a watch keeps it. */
+  #marked(entries) {
+    return entries.map((entry) => {
+      const refusal = this.#room.checks.refusalOf(entry);
+      return refusal ? { ...entry, value: null, error: this.#invalid(refusal) } : entry;
+    });
   }
 
   async list(options = {}) {
@@ -114,9 +131,10 @@ export class State {
   }
 
   /** See `follow` in unseen.mjs. */
-  [FOLLOW]({ scopeOf, signal, screen, patient, ...form }) {
-    const scope = scopeOf((params) => patient(() => this.#page({ ...params, prefix: checked(params.prefix), partial: true })));
+  [FOLLOW]({ scopeOf, signal, screen, patient, withInvalid, ...form }) {
+    const scope = scopeOf((params) => patient(() => this.#page({ ...params, prefix: checked(params.prefix), partial: true }, undefined, withInvalid)));
     const [watch] = this.#watch(scope, form, signal, { run: () => patient(this.#node.run), isDeath: this.#node.isDeath });
+    if (withInvalid) this.#withInvalid.add(watch);
     if (screen && !signal.aborted) this.#screens.add(screen);
     signal.addEventListener("abort", () => this.#screens.delete(screen));
     const write = async (changes) => {
@@ -173,12 +191,13 @@ export class State {
     return this.#explained(params, this.#room.backlog.add(this.#writes.add(method, params, check)));
   }
 
-  async #page(params, signal) {
+  async #page(params, signal, withInvalid = false) {
     await this.#writes.ended;
     const page = await this.#call("state.list", params, signal);
     this.#isPartial = page.partial ?? false;
     this.#setFull(page.full);
-    return { ...page, entries: (await this.#entries(page.entries)).filter(({ value }) => value !== undefined) };
+    const entries = await this.#entries(page.entries);
+    return { ...page, entries: (withInvalid ? this.#marked(entries) : entries).filter(({ value }) => value !== undefined) };
   }
 
   #call(method, params, signal) {
@@ -208,7 +227,7 @@ export class State {
     for (const key of named) if (key.startsWith("~")) this.#room.emit(NAMED, key.slice(1, key.indexOf("/")));
     if (this.#watches.size === 0 && !this.#room.hears("state")) return;
     const entries = await this.#entries(event.entries);
-    for (const watch of this.#watches) watch.hear(run, event.version, entries);
+    for (const watch of this.#watches) watch.hear(run, event.version, this.#withInvalid.has(watch) ? this.#marked(entries) : entries);
     if (entries.length > 0) this.#room.emit("state", { entries }, copyOf);
   }
 

@@ -11,6 +11,9 @@ export type Status = { status: "loading" | "ready" | "not_admitted"; error: null
 /** The same object until something changes. `data` is empty while it loads, and stays after a failure. `retry` restarts a failed store. */
 export type Snapshot<Data, More = unknown> = Readonly<Status & { data: Data; retry: () => void } & More>;
 
+/** Like a `Snapshot`. While the schema refuses the key's value, the status is `error`, and `error.kind` is `invalid`. */
+export type EntrySnapshot<Value> = Snapshot<RoomEntry<Value> | undefined> | Readonly<{ status: "error"; error: Error & { kind: "invalid" }; data: undefined; retry: () => void }>;
+
 /** It does its work only while it has subscribers. */
 export interface Store<Value> {
   /** Calls the listener at once and after each change. Returns a function that removes it. */
@@ -91,7 +94,7 @@ export declare function unreadStore(room: MaybeRoom, mark?: string, filters?: Un
 /** The entries of the state whose keys begin with `prefix`, in key order. An unchanged entry stays the same object. */
 export declare function entriesStore<Value = any>(room: MaybeRoom<any, Value>, prefix?: string): Store<Snapshot<readonly RoomEntry<Value>[]>>;
 /** One entry of the state, or undefined if the key has no value. */
-export declare function entryStore<Value = any>(room: MaybeRoom<any, Value>, key: string): Store<Snapshot<RoomEntry<Value> | undefined>>;
+export declare function entryStore<Value = any>(room: MaybeRoom<any, Value>, key: string): Store<EntrySnapshot<Value>>;
 /** The devices that are online, this one first. */
 export declare function membersStore(room: MaybeRoom): Store<Snapshot<readonly RoomMember[]>>;
 /** A group's people, online or not. */

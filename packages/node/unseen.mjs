@@ -23,8 +23,9 @@ import { patiently } from "./stores/core.mjs";
  */
 
 /**
+ * With `withInvalid`, an entry that the schema refuses is kept, and has an `error`.
  * @param {Room} room
- * @param {{ scopeOf(page: ReadPage): Scope, signal: AbortSignal, changes?: boolean, screen?: Screen }} options
+ * @param {{ scopeOf(page: ReadPage): Scope, signal: AbortSignal, changes?: boolean, withInvalid?: boolean, screen?: Screen }} options
  * @returns {{ watch: Watch, write(changes: Change[]): Promise<number>, isDeath(error: unknown): boolean, isPartial(): boolean }}
  */
 export function follow(room, options) {

@@ -43,6 +43,7 @@ FORKED = {
     "page_guards",
     "previews",
     "provide",
+    "reading",
     "realms",
     "refusing",
     "requests",
@@ -62,7 +63,7 @@ FORKED = {
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("changes", "early", "first_catch_up", "moderation", "packaged", "previews", "realms", "tables_edits"),
-    *("endings", "refusing", "safe_defaults", "signals"),
+    *("endings", "reading", "refusing", "safe_defaults", "signals"),
     "secrets",
 }
 SUFFIX = ".test.mjs"

@@ -68,3 +68,29 @@ async def test_a_waiting_read_can_be_cancelled_and_holds_up_no_write(options, in
             reads.cancel_scope.cancel()
         cap(ada, 0)
         assert await room.state.get("budget", 0) == 500
+
+
+def test_a_value_that_the_schema_refuses_is_not_missing(options):
+    with Kukuri.open("first-test", **options) as node:
+        room = node.create("club", schema={"state": lambda value: isinstance(value, int)})
+        node.call("state.set", topic_id=room.id, key="budget", value_b64="e30=")
+        for read in (lambda: room.state.get("budget", 0), lambda: room.state.entry("budget", partial=True)):
+            with pytest.raises(RpcError, match="does not fit") as refused:
+                read()
+            assert (refused.value.kind, refused.value.details["value"]) == ("invalid", {})
+        assert room.state.list() == room.state.watch().get(DEADLINE_S) == []
+        room.state.delete("budget")
+        assert room.state.get("budget", 0) == 0
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_a_guest_of_a_private_room_gets_the_value_or_its_refusal_but_no_default(options):
+    async with aio.Kukuri.open("first-test", **options) as ada, aio.Kukuri.open("first-test", **options) as ben:
+        hers = await ada.join("flat", key=Random(0).randbytes(32).hex(), state=True)
+        await hers.state.set_many({"budget": 500, "rent": "high"})
+        his = await ben.join(await hers.invite(), schema={"state": lambda value: isinstance(value, int)})
+        assert await his.state.get("budget", 0) == 500
+        with pytest.raises(RpcError) as refused:
+            await his.state.get("rent", 0)
+        assert refused.value.kind == "invalid"

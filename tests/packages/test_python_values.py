@@ -93,7 +93,8 @@ def test_a_check_leaves_out_and_reports_the_values_of_others_and_refuses_ours(on
     assert values(watch.get(DEADLINE_S)) == [{"title": "a"}, "n"]
     ben.state.set_many({"card/1": {}, ben.state.mine + "x": 2})
     assert (values(watch.get(DEADLINE_S)), values(ada.state.list())) == (["n"], ["n"])
-    assert ada.state.entry("card/1") is None
+    with pytest.raises(RpcError, match="does not fit"):
+        ada.state.entry("card/1")
     reports = [invalid.get(timeout=DEADLINE_S) for _ in range(3)]
     assert (values(reports), reports[1].reason, reports[1].person) == (
         [1, {}, 2],

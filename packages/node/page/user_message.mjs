@@ -14,6 +14,7 @@ const BY_KIND = {
   disk_full: "The disk is full. Free some space, and try again.",
   file_error: "The file cannot be read or saved.",
   in_doubt: "An admin has to confirm this device first.",
+  invalid: "This was saved in a form that the app cannot read. You may need to update the app.",
   invitation_expired: "This invitation has expired. Ask for a new one.",
   invitation_used: "This invitation has been used. Ask for a new one.",
   invitation_withdrawn: "This invitation was withdrawn. Ask for a new one.",

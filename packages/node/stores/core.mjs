@@ -8,7 +8,7 @@ import { isUnedited } from "../copies.mjs";
  * What a source gets for one run. Its functions do nothing after the run has ended.
  * @template Fields
  * @typedef {object} Run
- * @property {(changes: Partial<Fields>) => void} set The first `data` makes the store ready.
+ * @property {(changes: Partial<Fields>, doubt?: Doubt) => void} set `data` makes the store ready, unless it comes with a doubt.
  * @property {() => void} tell Calls the subscribers now. React resets an input whose value has not changed by the end of the event.
  * @property {() => Fields} get
  * @property {(error: unknown) => void} fail Ends the run.
@@ -16,7 +16,12 @@ import { isUnedited } from "../copies.mjs";
  * @property {AbortSignal} signal
  */
 
+/** @typedef {{ status: "loading", error: null } | { status: "error", error: Error }} Doubt Why empty `data` does not mean that there is none. */
+
 const RETRY_MS = 250;
+const READY = { status: "ready", error: null };
+/** @type {Doubt} */
+export const LOADING = { status: "loading", error: null };
 
 /**
  * @template {{ data: unknown }} Fields
@@ -35,14 +40,15 @@ export function createStore(empty, source, room) {
   /** @type {unknown} */
   let error = null;
   let fields = empty;
-  let isLoaded = false;
+  /** @type {Doubt | typeof READY} */
+  let reading = LOADING;
   let hasEnded = false;
   /** @type {any} */
   let snapshot = {};
 
   function status() {
     if (!hasEnded && room?.standing && room.standing !== "active") return { status: "not_admitted", error: null };
-    return { status: error ? "failed" : isLoaded ? "ready" : "loading", error };
+    return error ? { status: "failed", error } : reading;
   }
 
   function publish() {
@@ -66,10 +72,10 @@ export function createStore(empty, source, room) {
     const run = {
       signal,
       get: () => fields,
-      set(changes) {
+      set(changes, doubt) {
         if (signal.aborted) return;
         fields = { ...fields, ...changes };
-        isLoaded ||= "data" in changes;
+        if ("data" in changes) reading = doubt ?? READY;
         publish();
       },
       tell() {
@@ -95,7 +101,7 @@ export function createStore(empty, source, room) {
 
   function retry() {
     if (error && !hasEnded) {
-      [error, isLoaded] = [null, false];
+      [error, reading] = [null, LOADING];
       void begin();
     }
     publish();
@@ -116,7 +122,7 @@ export function createStore(empty, source, room) {
     if (listeners.size > 0 || !roomListeners) return;
     for (const remove of roomListeners) remove();
     running?.abort();
-    [roomListeners, fields, error, isLoaded] = [null, empty, null, false];
+    [roomListeners, fields, error, reading] = [null, empty, null, LOADING];
     publish();
   }
 

@@ -16,10 +16,8 @@ export class Keys {
   #runs = new Map();
   /** The keys of the latest listing. @type {Set<string>} */
   #listed = new Set();
-  /** It lacks the keys that are still loading. @type {Map<string, RoomEntry | undefined>} */
+  /** It lacks the keys that are still loading. @type {Map<string, (RoomEntry & { error?: Error }) | undefined>} */
   #view = new Map();
-  /** @type {WeakSet<Run>} */
-  #ready = new WeakSet();
   #stop = new AbortController();
   #watch;
   /** @type {Unseen<RoomEntry>} */
@@ -44,6 +42,7 @@ export class Keys {
     this.#watch = follow(room, {
       signal: this.#stop.signal,
       changes: true,
+      withInvalid: true,
       scopeOf: (page) => ({ has: (key) => this.#listed.has(key), list: (isWanted, known) => this.#list(page, isWanted, known) }),
       screen: { add: (entries, answer) => this.#add(entries, answer), redraw: () => this.#show(this.#runs.keys()) },
     }).watch;
@@ -71,10 +70,13 @@ export class Keys {
     for (const key of keys) {
       const run = this.#runs.get(key);
       if (!run || !this.#view.has(key)) continue;
+      /** @type {(RoomEntry & { error?: Error }) | undefined} */
       const entry = this.#unseen.of(key).at(-1) ?? this.#view.get(key);
-      const data = entry?.value === undefined ? undefined : entry;
-      if (!isUnedited(data, run.get().data) || !this.#ready.has(run)) run.set({ data: copyOf(data) });
-      this.#ready.add(run);
+      const shown = run.get().data;
+      if (entry?.error) run.set({ data: undefined }, { status: "error", error: entry.error });
+      else if (entry?.value === undefined) run.set({ data: undefined });
+      else if (!isUnedited(entry, shown)) run.set({ data: copyOf(entry) });
+      else run.set({ data: shown });
     }
   }
 

@@ -1,26 +1,20 @@
 /** Reads before the state has arrived, with real sidecars. Ada's upload is capped, so that Ben gets it slowly. */
 import assert from "node:assert/strict";
-import { randomBytes } from "node:crypto";
 import { after, test } from "node:test";
 
-import { bind, eventually, groupOf, range, startNodes } from "../testing/tables.mjs";
+import { bury, cap } from "../testing/slow_state.mjs";
+import { bind, eventually, groupOf, startNodes } from "../testing/tables.mjs";
 
 const { nodes, close } = await startNodes(2);
 after(close);
 const [ada, ben] = nodes;
 const CELLS = { label: { type: "string", default: "Other" }, cents: { type: "number", default: 0 } };
-const cap = (up_bytes_per_s) => ada.call("config.set", { patch: { bandwidth: { up_bytes_per_s } } });
-
-/** What has been written before arrives after this. */
-async function bury(state) {
-  for (const number of range(20)) await state.set(`photo/${number}`, randomBytes(40_000));
-}
 
 test("a newcomer neither reads nor writes a default in place of the group's value", async () => {
   const [hers] = await groupOf([ada]);
   await hers.state.setMany({ budget: 500, "db/t/food": true, "db/t/food/label": "Food", "db/t/food/cents": 1 });
   await bury(hers.state);
-  await cap(16_384);
+  await cap(ada, 16_384);
   const his = await ben.join(await hers.invite());
   await his.admitted();
 
@@ -42,7 +36,7 @@ test("a newcomer neither reads nor writes a default in place of the group's valu
   table.store.setCell("t", "food", "cents", 250);
   await table.saved();
 
-  await cap(0);
+  await cap(ada, 0);
   await ben.setOffline(false);
   await eventually(() => his.state.get("budget").catch(({ kind }) => kind), 500);
   await eventually(table.rows, { food: { label: "Food", cents: 250 } });
@@ -53,11 +47,11 @@ test("a linked laptop shows its account at once, and waits for the desktop's set
   await ada.account.create();
   await ada.account.settings.set("muted", ["eve"]);
   await bury(ada.account.settings);
-  await cap(16_384);
+  await cap(ada, 16_384);
   await ben.account.join(await ada.account.link());
   await eventually(async () => (await ben.account.get()).standing, "active");
   const muted = ben.account.settings.get("muted");
   assert.equal(await ben.account.settings.get("muted", { partial: true }), undefined);
-  await cap(0);
+  await cap(ada, 0);
   assert.deepEqual(await muted, ["eve"]);
 });

@@ -128,7 +128,8 @@ test("a schema leaves out and reports the values of others, and refuses ours", L
   await until(() => ben.state.get("card/1"));
   await ben.state.setMany({ "card/1": { title: 5 }, [`${ben.state.mine}read/x`]: "no" });
   assert.deepEqual(values(await next(watch)), [1]);
-  assert.deepEqual([await ada.state.get("card/1"), values(await ada.state.list({ limit: 2 }))], [undefined, [1, []]]);
+  await assert.rejects(ada.state.get("card/1"), { kind: "invalid" });
+  assert.deepEqual(values(await ada.state.list({ limit: 2 })), [1, []]);
   assert.deepEqual(invalid.map(({ key, person }) => [key, person]), [["card/1", ben.person], [`${ben.state.mine}read/x`, ben.person]]);
   assert.match(invalid[0].reason, /^title: /);
 
@@ -137,7 +138,7 @@ test("a schema leaves out and reports the values of others, and refuses ours", L
   for (const options of [{}, { keep: false }, { to: two.id }]) await assert.rejects(ada.send(1, options), (error) => error.issues.length === 1);
   for (const schema of [Card, { message: Card }, { state: { a: 1 } }, { state: () => true }]) await assert.rejects(one.join("x", { schema }), /Standard Schema/);
   await two.remembered({ schema: { state: { "card/1": Card } } });
-  assert.equal(await ben.state.get("card/1"), undefined);
+  await assert.rejects(ben.state.get("card/1"), { kind: "invalid" });
   await until(() => warnings.some((text) => text.includes('room.on("invalid")')));
 });
 

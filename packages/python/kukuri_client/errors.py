@@ -17,13 +17,16 @@ _CARRIES["state.set"] = ("value_b64", *_MESSAGE[1:])
 
 
 class RpcError(Exception):
-    """The sidecar answered with an error. Switch on ``kind``; the text is for humans."""
+    """The sidecar answered with an error. Switch on ``kind``; the text is for humans.
+
+    The kind ``invalid`` is the client's own, with the code 0: the room's schema refuses a stored value.
+    """
 
     def __init__(self, method: str, error: dict[str, Any]) -> None:
         super().__init__(f"{method}: {error['message']}")
         data = error.get("data") or {}
         self.code: int = error["code"]
-        self.kind: ErrorKind = data.get("kind", "internal_error")
+        self.kind: ErrorKind | Literal["invalid"] = data.get("kind", "internal_error")
         self.retryable: bool = data.get("retryable", False)
         self.details: dict[str, Any] = data.get("details", {})
 

@@ -69,6 +69,7 @@ class AsyncState(Generic[V]):
         Until a device's first catch-up has ended, a read waits up to 20 s for what has not arrived. Then, or
         if nobody is connected, it fails with ``not_caught_up`` in a group or an account. With ``partial`` it
         answers at once.
+        A value that the room's schema refuses raises RpcError with ``invalid``, as it does in ``entry``.
         """
         return entry.value if (entry := await self.entry(key, partial=partial)) else default
 

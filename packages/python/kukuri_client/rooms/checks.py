@@ -8,6 +8,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, TypedDict
 
+from kukuri_client.errors import RpcError
 from kukuri_client.rooms.values import Entry, Message, Signal, decode
 
 MAX_REPORTED = 10_000
@@ -110,12 +111,27 @@ class Checks:
 
     def entry(self, entry: Entry[Any]) -> Entry[Any]:
         """Return an entry, as deleted if it is invalid."""
+        return replace(entry, value=None, deleted=True) if self._refuses(entry) else entry
+
+    def require_stored(self, entry: Entry[Any]) -> Entry[Any]:
+        """Return an entry. Raises RpcError if it is invalid, as the caller must not take it for missing."""
+        if reason := self._refuses(entry):
+            message = (
+                f"the value of {entry.key!r} does not fit the room's schema ({reason}): "
+                "a newer app may have written it, so do not replace it with a default"
+            )
+            data = {"kind": "invalid", "details": {"key": entry.key, "value": entry.value, "reason": reason}}
+            raise RpcError("state.get", {"code": 0, "message": message, "data": data})
+        return entry
+
+    def _refuses(self, entry: Entry[Any]) -> str | None:
+        """Return why an entry is invalid, and report that."""
         check = self._check_of(entry.key) if self._state and not entry.deleted else None
         if check and (reason := _fault(check, entry.value)):
             invalid = Invalid(None, entry.key, entry.author, entry.person, entry.value, reason)
             self._report((entry.key, entry.author, entry.time), invalid)
-            return replace(entry, value=None, deleted=True)
-        return entry
+            return reason
+        return None
 
     def _check_of(self, key: str) -> Check | None:
         anybodys = re.sub("^~[0-9a-f]{64}/", "~/", key)

@@ -100,8 +100,8 @@ class SharedMap:
 
     def entry(self, key: str, partial: bool) -> Steps[Entry[Any] | None]:
         """Read one key."""
-        entries = self._entries([(yield from self.read(key, partial=partial))])
-        return next((entry for entry in entries if not entry.deleted), None)
+        entry = self._entry((yield from self.read(key, partial=partial)))
+        return None if entry.deleted or NAME_KEYS.fullmatch(key) else self._room.checks.require_stored(entry)
 
     def read(self, key: str, *, partial: bool, with_hidden: bool = False) -> Steps[Any]:
         """Call ``state.get``."""

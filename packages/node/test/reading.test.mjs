@@ -1,0 +1,59 @@
+/** No plain read calls a value missing that is on its way, or that the schema refuses. */
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+
+import { userMessage } from "../page/user_message.mjs";
+import { entriesStore, entryStore } from "../stores.mjs";
+import { eventually, startNodes } from "../testing/nodes.mjs";
+import { newKey } from "../testing/room_secrets.mjs";
+
+const { nodes, close } = await startNodes(2);
+after(close);
+const [ada, ben] = nodes;
+const NUMBER = { "~standard": { version: 1, validate: (value) => (typeof value === "number" ? { value } : { issues: [{ message: "no number" }] }) } };
+
+/** Returns each status and values that a subscriber sees. */
+function record(t, store) {
+  const seen = [];
+  const note = (line) => seen.at(-1) === line || seen.push(line);
+  t.after(store.subscribe(({ status, data }) => note([status, ...[data ?? []].flat().map(({ value }) => value)].join(" "))));
+  return seen;
+}
+
+test("a get just after joining a private room by its invitation finds the value", async () => {
+  const hers = await ada.join("flat", { key: newKey(), state: true });
+  await hers.state.set("budget", 500);
+  const his = await ben.join(await hers.invite());
+  assert.equal(await his.state.get("budget"), 500);
+});
+
+test("a value that the schema refuses is not missing", async (t) => {
+  const room = await ada.create("Checked", { schema: { state: NUMBER } });
+  const fromNewerApp = (key) => ada.call("state.set", { topic_id: room.id, key, value_b64: btoa('{"cents":5}') });
+  const told = [];
+  room.on("invalid", () => {});
+  room.on("state", ({ entries }) => told.push(...entries));
+  await fromNewerApp("budget");
+  for (const read of [() => room.state.get("budget"), () => room.state.entry("budget", { partial: true })]) {
+    await assert.rejects(read, { kind: "invalid", retryable: false, details: { key: "budget", value: { cents: 5 }, reason: "no number" } });
+  }
+  assert.deepEqual([await room.state.list(), (await room.state.watch().next()).value], [[], []]);
+
+  const store = entryStore(room, "budget");
+  const [one, all, shorter] = [store, entriesStore(room), entryStore(room, "bud")].map((each) => record(t, each));
+  await eventually(() => [one, all, shorter], [["loading", "error"], ["loading", "ready"], ["loading", "ready"]]);
+  assert.equal(store.getSnapshot().error.kind, "invalid");
+  assert.match(userMessage(store.getSnapshot().error), /update the app/);
+  for (const [change, line] of [
+    [() => room.state.set("budget", 1), "ready 1"],
+    [() => fromNewerApp("budget"), "error"],
+    [() => ada.call("state.delete", { topic_id: room.id, key: "budget" }), "ready"],
+    [() => fromNewerApp("budget"), "error"],
+  ]) {
+    const expected = [...one, line];
+    await change();
+    await eventually(() => one, expected);
+  }
+  assert.deepEqual(all, ["loading", "ready", "ready 1", "ready"]);
+  assert.deepEqual(Object.keys(told.at(-1)), ["key", "value", "author", "person", "time", "own"]);
+});
