@@ -353,6 +353,8 @@ export interface Synced {
   complete: boolean;
   /** The neighbours have older messages that exceed this node's limits. */
   older: boolean;
+  /** True while keys of the state may still be on their way to this new device; otherwise absent. */
+  partial?: boolean;
   /** How many are stored. */
   messages: number;
   /** True unless another device or a keeper is known to hold every stored message and value that this device has written, and every file that it has shared in them. */

@@ -27,6 +27,7 @@ export class State {
   #room;
   #watches = new Set();
   #withInvalid = new WeakSet(); // the watches that get invalid entries
+  #awaitingWhole = new WeakSet(); // and those that get a view when the state stops being partial
   #screens = new Set();
   #writes;
   #isFull = false;
@@ -135,6 +136,7 @@ export class State {
     const scope = scopeOf((params) => patient(() => this.#page({ ...params, prefix: checked(params.prefix), partial: true }, undefined, withInvalid)));
     const [watch] = this.#watch(scope, form, signal, { run: () => patient(this.#node.run), isDeath: this.#node.isDeath });
     if (withInvalid) this.#withInvalid.add(watch);
+    if (screen) this.#awaitingWhole.add(watch);
     if (screen && !signal.aborted) this.#screens.add(screen);
     signal.addEventListener("abort", () => this.#screens.delete(screen));
     const write = async (changes) => {
@@ -218,6 +220,7 @@ export class State {
   async #hear(event, run) {
     if (event.type === "state.synced") {
       this.#isPartial = event.partial ?? false;
+      for (const watch of this.#watches) if (!event.partial && this.#awaitingWhole.has(watch)) watch.hearWhole(run);
       void this.#room.names.refresh();
       return this.#setFull(event.full);
     }

@@ -5,7 +5,7 @@
  */
 import type { Account, AccountInfo, CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomInvitation, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, Rooms, RoomSignal, SharedFile, Synced } from "./rooms.d.cts";
 
-/** `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
+/** `loading`: also while a store of entries is empty and the state has yet to arrive. `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
 export type Status = { status: "loading" | "ready" | "not_admitted"; error: null } | { status: "failed"; error: Error & { kind?: string } };
 
 /** The same object until something changes. `data` is empty while it loads, and stays after a failure. `retry` restarts a failed store. */
@@ -61,7 +61,7 @@ export interface RoomsActions<Data = any, Value = any, DataIn = any, ValueIn = a
 
 /** `mine` is that of the room's `state`. */
 export type RoomInfo = Pick<Room, "name" | "standing" | "person" | "role" | "inDoubt" | "away" | "awaitsApproval" | "requestState" | "otherDeviceAsks" | "adminsOnly" | "ruling" | "hidden"> & { mine: string };
-export type SyncInfo = Pick<Synced, "state" | "complete" | "older" | "unsent" | "unsentFiles"> & { progress: { fetched: number; expected: number } | null };
+export type SyncInfo = Pick<Synced, "state" | "complete" | "older" | "unsent" | "unsentFiles"> & { partial: boolean; progress: { fetched: number; expected: number } | null };
 export type FileProgress = { progress: { bytes: number; size: number } | null };
 export type AccountActions = Omit<Account, "get" | "settings">;
 export type OfflineSwitch = { setOffline: (offline: boolean) => Promise<void> };

@@ -2,11 +2,11 @@
 import { FOLLOW } from "./inside.mjs";
 import { patiently } from "./stores/core.mjs";
 
-/** @import { Room, RoomEntry } from "./rooms.d.cts" */
+/** @import { RoomEntry } from "./rooms.d.cts" */
 /** @import { Watch } from "./watch.mjs" */
 /**
  * @typedef {{ key: string, value: any }} Change The value `undefined` deletes the key.
- * @typedef {{ version: number, entries: RoomEntry[] }} Page
+ * @typedef {{ version: number, entries: RoomEntry[], partial?: boolean }} Page
  * @typedef {(params: { prefix: string, limit?: number }) => Promise<Page>} ReadPage
  *
  * @typedef {object} News A watch with `changes` gives all entries after each listing, and then only the changed ones.
@@ -24,7 +24,7 @@ import { patiently } from "./stores/core.mjs";
 
 /**
  * With `withInvalid`, an entry that the schema refuses is kept, and has an `error`.
- * @param {Room} room
+ * @param {{ state: object }} room
  * @param {{ scopeOf(page: ReadPage): Scope, signal: AbortSignal, changes?: boolean, withInvalid?: boolean, screen?: Screen }} options
  * @returns {{ watch: Watch, write(changes: Change[]): Promise<number>, isDeath(error: unknown): boolean, isPartial(): boolean }}
  */

@@ -48,6 +48,7 @@ def test_a_newcomer_that_is_alone_gets_no_default(options, inviter):
         assert room.state.get("budget", 0, partial=True) == 0
         assert room.state.list(prefix="budget", partial=True) == []
         assert room.state.watch(prefix="budget").get(DEADLINE_S) == []
+        assert room.synced(timeout_s=0).partial
         assert room.name_of(room.person) is None
 
 

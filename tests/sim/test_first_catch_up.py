@@ -143,6 +143,7 @@ async def test_another_newcomer_ends_nothing_until_it_has_caught_up_itself(town)
         device.laptop.router.set_line(SLOW)
     await sleep(30)
     assert (await cleo.call("topic.sync"))["complete"]
+    assert (await cleo.call("topic.sync"))["partial"]
     assert await refusal_s(town, cleo) == pytest.approx(WAIT_S, abs=0.1)
 
     await cleo.laptop.call("peer.set", endpoint_id=ada.laptop.id, blocked=True)

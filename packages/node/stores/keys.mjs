@@ -2,6 +2,7 @@
 import { copyOf, isUnedited } from "../copies.mjs";
 import { follow, Unseen } from "../unseen.mjs";
 import { isBefore } from "../watch.mjs";
+import { LOADING } from "./core.mjs";
 
 /** @import { Room, RoomEntry } from "../rooms.d.cts" */
 /** @import { News, Page, ReadPage } from "../unseen.mjs" */
@@ -74,7 +75,7 @@ export class Keys {
       const entry = this.#unseen.of(key).at(-1) ?? this.#view.get(key);
       const shown = run.get().data;
       if (entry?.error) run.set({ data: undefined }, { status: "error", error: entry.error });
-      else if (entry?.value === undefined) run.set({ data: undefined });
+      else if (entry?.value === undefined) run.set({ data: undefined }, this.#watch.isPartial ? LOADING : undefined);
       else if (!isUnedited(entry, shown)) run.set({ data: copyOf(entry) });
       else run.set({ data: shown });
     }
@@ -86,14 +87,16 @@ export class Keys {
     this.#listed = new Set(this.#runs.keys());
     const entries = known?.entries.filter(({ key }) => this.#listed.has(key)) ?? [];
     let [first, last] = [known?.version ?? Infinity, known?.version ?? 0];
+    let partial = known?.partial;
     const read = async (/** @type {string} */ key) => {
-      const { version, entries: found } = await page({ prefix: key, limit: 1 });
+      const { version, entries: found, partial: isEarly } = await page({ prefix: key, limit: 1 });
+      partial ||= isEarly;
       [first, last] = [Math.min(first, version), Math.max(last, version)];
       if (found[0]?.key === key) entries.push(found[0]);
     };
     while (missing.length > 0 && isWanted()) await Promise.all(missing.splice(0, READS_AT_ONCE).map((key) => read(key).catch((error) => this.#failKey(key, error))));
     entries.sort((one, other) => (isBefore(one.key, other.key) ? -1 : 1));
-    return [{ version: first, entries }, { version: last, entries: [] }];
+    return [{ version: first, entries, partial }, { version: last, entries: [] }];
   }
 
   /** A malformed key fails only its own store. @param {string} key @param {any} error */

@@ -14,7 +14,7 @@ import { isDeepStrictEqual } from "node:util";
 import { Kukuri, TestNetwork } from "kukuri-sidecar";
 import { useConnectionLost, useEntries, useEntry, useFileUrl, useJoinRequests, useMembers, useMessages, useName, useOffline, usePeople, useRoom, useRooms, useSync } from "kukuri-sidecar/react";
 import { entriesStore, entryStore, messagesStore } from "kukuri-sidecar/stores";
-import { createElement, memo, StrictMode } from "react";
+import { createElement, memo, StrictMode, useEffect } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 
@@ -22,6 +22,7 @@ import { FOLLOW } from "../inside.mjs";
 import { MAX_APPENDED, MAX_UNREAD_REACH, MAX_UNSTORED } from "../stores/messages.mjs";
 import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { sendAlone } from "../testing/send_alone.mjs";
+import { bury, cap } from "../testing/slow_state.mjs";
 
 const network = await TestNetwork.start({ command, env });
 const folder = await mkdtemp(join(tmpdir(), "hooks-"));
@@ -98,6 +99,27 @@ test("a newcomer is not admitted, ready, removed, and fails once it has left", a
   hooks.push(mount(t, useEntries, ben, "mounted afterwards"));
   await allAre("failed");
   assert.deepEqual([entries.now.error.kind, rooms.now.data], ["closed", []]);
+});
+
+test("an effect's default does not replace the group's value on a newcomer", async (t) => {
+  const ada = await group(t);
+  await ada.state.set("budget", 500);
+  await bury(ada.state);
+  await cap(adaNode, 16_384);
+  const ben = await benNode.join(await ada.invite());
+  t.after(() => ben.leave({ discard: true }));
+  function useSetting(key) {
+    const entry = useEntry(ben, key);
+    useEffect(() => void (entry.status === "ready" && !entry.data && ben.state.set(key, 0)), [entry, key]);
+    return entry;
+  }
+  const [budget, rent, sync] = [mount(t, useSetting, "budget"), mount(t, useSetting, "rent"), mount(t, useSync, ben)];
+  await ben.admitted();
+  await eventually(() => sync.now.data?.partial);
+  await ben.state.list({ partial: true });
+  await cap(adaNode, 0);
+  await eventually(() => ada.state.get("rent"), 0);
+  assert.deepEqual([await ada.state.get("budget"), budget.now.data.value, rent.now.data.value], [500, 500, 0]);
 });
 
 test("a hook loads without a room, fails with the cause, and can try again", async (t) => {

@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 
 import { userMessage } from "../page/user_message.mjs";
-import { entriesStore, entryStore } from "../stores.mjs";
-import { eventually, startNodes } from "../testing/nodes.mjs";
+import { entriesStore, entryStore, settingsStore, syncStore } from "../stores.mjs";
+import { eventually, groupOf, startNodes } from "../testing/nodes.mjs";
 import { newKey } from "../testing/room_secrets.mjs";
+import { bury, cap } from "../testing/slow_state.mjs";
 
 const { nodes, close } = await startNodes(2);
 after(close);
@@ -56,4 +57,48 @@ test("a value that the schema refuses is not missing", async (t) => {
   }
   assert.deepEqual(all, ["loading", "ready", "ready 1", "ready"]);
   assert.deepEqual(Object.keys(told.at(-1)), ["key", "value", "author", "person", "time", "own"]);
+});
+
+test("a newcomer's stores load until they have something, or the state has arrived", async (t) => {
+  const [hers] = await groupOf([ada]);
+  await hers.state.set("budget", 500);
+  await bury(hers.state);
+  await cap(ada, 16_384);
+  const his = await ben.join(await hers.invite());
+  await his.admitted();
+  const seen = ["budget", "missing", "own"].flatMap((key) => [entryStore(his, key), entriesStore(his, key)]).map((store) => record(t, store));
+  const sync = syncStore(his);
+  t.after(sync.subscribe(() => {}));
+  await his.state.set("own", 1);
+  await eventually(() => seen.map((lines) => lines.at(-1)), ["loading", "loading", "loading", "loading", "ready 1", "ready 1"]);
+  await eventually(() => sync.getSnapshot().data?.partial, true);
+
+  await cap(ada, 0);
+  await eventually(() => seen, ["ready 500", "ready 500", "ready", "ready", "ready 1", "ready 1"].map((line) => ["loading", line]));
+  await eventually(() => sync.getSnapshot().data.partial, false);
+});
+
+test("the stores stop loading when the wait for an inviter ends by time", async (t) => {
+  const hers = await ada.join("deserted", { key: newKey(), state: true });
+  const invitation = await hers.invite();
+  await hers.leave();
+  const his = await ben.join(invitation);
+  const seen = [entryStore(his, "budget"), entriesStore(his)].map((store) => record(t, store));
+  assert.equal((await his.synced({ timeoutMs: 500 })).partial, true);
+  assert.deepEqual(seen, [["loading"], ["loading"]]);
+  await eventually(() => seen, [["loading", "ready"], ["loading", "ready"]]);
+});
+
+test("a linked laptop's store of settings loads until they have arrived", async (t) => {
+  await ada.account.create();
+  await ada.account.settings.set("muted", "eve");
+  await bury(ada.account.settings);
+  await cap(ada, 16_384);
+  const [muted, missing] = ["muted", "missing"].map((prefix) => record(t, settingsStore(ben, prefix)));
+  await eventually(() => muted, ["loading", "ready"]);
+  await ben.account.join(await ada.account.link());
+  await eventually(async () => (await ben.account.get()).standing, "active");
+  await ben.account.settings.set("own", 1);
+  await cap(ada, 0);
+  await eventually(() => [muted, missing], [["loading", "ready", "loading", "ready eve"], ["loading", "ready", "loading", "ready"]]);
 });

@@ -175,6 +175,8 @@ class Synced:
     """True unless others are known to hold all that this device has written and shared; None in the event."""
     unsent_files: list[UnsentFile] | None = None
     """Up to 100 such files: those that are being sent, then the newest. None in the event."""
+    partial: bool = False
+    """True while keys of the state may still be on their way to this new device. False in the event."""
 
 
 @dataclass(frozen=True)
