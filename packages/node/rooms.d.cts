@@ -748,7 +748,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** Returns a string for `join`. That of a private room is a secret. */
   invite(options?: InviteOptions | "member" | "keeper"): Promise<string>;
   /**
-   * Resolves when a member has let this node into the group, and in other rooms at once. Fails with `invitation_used`,
+   * Resolves when a member has let this node into the group, and in a private room at once. Fails in a public room with `access_mismatch`; with `invitation_used`,
    * `invitation_expired`, `invitation_withdrawn`, `join_declined` or `removed`; after `timeoutMs` (60 s, may be `Infinity`) with `not_admitted`.
    */
   admitted(options?: { timeoutMs?: number }): Promise<void>;

@@ -55,7 +55,7 @@ export interface Paging {
 export interface RoomsActions<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** Creates a group with the store's options, and lists it. */
   create: (name: string) => Promise<Room<Data, Value, DataIn, ValueIn>>;
-  /** Joins and remembers a room with the store's options, and lists it. A public room's name causes a warning, unless `invitationOnly` is set. */
+  /** Joins and remembers a room with the store's options, and lists it. It takes only invitations, unless it gets `access`, `password`, `key` or `invitationOnly: false`. */
   join: <D = Data, V = Value, DIn = DataIn, VIn = ValueIn>(which: string | { invitation: string }, options?: JoinOptions<D, V, DIn, VIn>) => Promise<Room<D, V, DIn, VIn>>;
 }
 

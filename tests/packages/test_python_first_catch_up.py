@@ -95,3 +95,15 @@ async def test_a_guest_of_a_private_room_gets_the_value_or_its_refusal_but_no_de
         with pytest.raises(RpcError) as refused:
             await his.state.get("rent", 0)
         assert refused.value.kind == "invalid"
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_admitted_fails_in_a_public_room_and_not_in_a_private_one(options):
+    with Kukuri.open("first-test", **options) as node, pytest.raises(RpcError, match="public room"):
+        node.join("family").admitted()
+    async with aio.Kukuri.open("first-test", **options) as node:
+        await (await node.join("flat", key=Random(0).randbytes(32).hex())).admitted()
+        with pytest.raises(RpcError) as refused:
+            await (await node.join("family")).admitted()
+        assert refused.value.kind == "access_mismatch"

@@ -148,7 +148,7 @@ test("only leave ends a group", LIMIT, async (t) => {
   assert.deepEqual(await node.remembered(), []);
 
   const plain = await node.join("lobby");
-  await plain.admitted();
+  await assert.rejects(plain.admitted(), { kind: "access_mismatch" });
   assert.deepEqual([plain.standing, plain.people, plain.members], [null, [], [{ id: node.id, state: {}, own: true, connected: false, path: null }]]);
   await assert.rejects(plain.invite({ uses: 2 }), { kind: "mode_mismatch" });
 });

@@ -42,7 +42,7 @@ test("without the option, a likely mistake causes one warning for its room", asy
     [node, "chores", {}, 0],
     [node, invitation.slice(72, 216), {}, 1],
     [store, "Garden", { invitationOnly: false }, 0],
-    [store, "Garden", {}, 1],
+    [store, "Garden", { access: "public" }, 0],
     [store, "Shed", { key: newKey() }, 0],
     [store, await (await node.join("lobby")).invite(), {}, 0],
   ]) {

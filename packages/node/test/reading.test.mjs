@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 
 import { userMessage } from "../page/user_message.mjs";
-import { entriesStore, entryStore, settingsStore, syncStore } from "../stores.mjs";
+import { entriesStore, entryStore, roomsStore, settingsStore, syncStore } from "../stores.mjs";
 import { eventually, groupOf, startNodes } from "../testing/nodes.mjs";
 import { newKey } from "../testing/room_secrets.mjs";
 import { bury, cap } from "../testing/slow_state.mjs";
@@ -101,4 +101,32 @@ test("a linked laptop's store of settings loads until they have arrived", async 
   await ben.account.settings.set("own", 1);
   await cap(ada, 0);
   await eventually(() => [muted, missing], [["loading", "ready", "loading", "ready eve"], ["loading", "ready", "loading", "ready"]]);
+});
+
+test("the store of rooms joins a name only if an option says that it is meant", async () => {
+  const { join } = roomsStore(ben).getSnapshot();
+  const invitation = await (await ada.create("Family")).invite();
+  const count = async () => (await ben.call("topic.list")).topics.length;
+  const before = await count();
+  for (const [text, options] of [["family"], [invitation.slice(72)], ["family", { history: true, access: undefined }]]) {
+    await assert.rejects(join(text, options), { kind: "invalid_params", message: /invitationOnly: false/ });
+  }
+  await assert.rejects(join("family", { access: "public", invitationOnly: true }), { kind: "invalid_params" });
+  assert.equal(await count(), before);
+
+  assert.equal((await join(invitation)).access, "group");
+  for (const [name, options, access] of [
+    ["a", { access: "public" }, "public"],
+    ["b", { invitationOnly: false }, "public"],
+    ["c", { key: newKey() }, "private"],
+    ["d", { password: "otter maple violin quartz ladder" }, "private"],
+  ]) {
+    assert.equal((await join(name, options)).access, access);
+  }
+  assert.equal((await roomsStore(ada, { invitationOnly: false }).getSnapshot().join("e")).access, "public");
+});
+
+test("admitted fails in a public room, and not in a private one", async () => {
+  await assert.rejects((await ben.join("square")).admitted(), { kind: "access_mismatch", message: /public room/ });
+  await (await ben.join("cellar", { key: newKey() })).admitted();
 });

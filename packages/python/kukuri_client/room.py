@@ -499,12 +499,12 @@ class Room(RoomBase):
         return self._node._run(self._state.group.invite(role, uses, expires_s, approval=approval))
 
     def admitted(self, *, timeout_s: float = 60.0) -> None:
-        """Wait until a member has let this node into the group. In other rooms, return at once.
+        """Wait until a member has let this node into the group. In a private room, return at once.
 
         Raises RpcError: ``invitation_used``, ``invitation_expired``, ``invitation_withdrawn``, ``removed``,
-        ``join_declined``, or at the time-out ``not_admitted``.
+        ``join_declined``, at the time-out ``not_admitted``, or in a public room ``access_mismatch``.
         """
-        self._node._run(self._state.group.admitted(timeout_s))
+        self._node._run(self._state.admitted(timeout_s))
 
     def link(self, *, expires_s: float | None = None, private_messages: bool = False) -> str:
         """Return a secret string for ``join``, with which one more device becomes this node's person.
