@@ -2722,7 +2722,7 @@ export interface StateSetResult {
   note?: string;
 }
 
-/** Catching up with the neighbours' shared state has ended. It is sent as often as `topic.synced`. */
+/** Catching up with the neighbours' shared state has ended. It is sent as often as `topic.synced`. After a result or an event with `partial`, it is also sent when that ends, even without a neighbour. */
 export interface StateSyncedEvent {
   type: "state.synced";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -3862,6 +3862,8 @@ export interface TopicSyncResult {
   unsent: boolean;
   /** Up to 100 such files: those that are being sent, then the newest. */
   unsent_files: Array<UnsentFileInfo>;
+  /** As in `state.list`. It can outlast `synced`, if the neighbours are new too. */
+  partial?: boolean;
 }
 
 /** Catching up with the neighbours' histories has ended. Sent after the node reconnects, after each fetch that brought new messages, and when a field changes. */

@@ -2514,7 +2514,7 @@ class StateSetResult(TypedDict, total=False):
     """A warning, if one key of a batch has given all others a stamp in the future."""
 
 class StateSyncedEvent(EventHeader, total=False):
-    """Catching up with the neighbours' shared state has ended. It is sent as often as `topic.synced`."""
+    """Catching up with the neighbours' shared state has ended. It is sent as often as `topic.synced`. After a result or an event with `partial`, it is also sent when that ends, even without a neighbour."""
     type: Required[Literal["state.synced"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -3584,6 +3584,8 @@ class TopicSyncResult(TypedDict, total=False):
     """true unless another device or a keeper is known to hold every stored message and value that this device has written, and every file that it has shared in them. Read marks do not count."""
     unsent_files: Required[list[UnsentFileInfo]]
     """Up to 100 such files: those that are being sent, then the newest."""
+    partial: bool
+    """As in `state.list`. It can outlast `synced`, if the neighbours are new too."""
 
 class TopicSyncedEvent(EventHeader, total=False):
     """Catching up with the neighbours' histories has ended. Sent after the node reconnects, after each fetch that brought new messages, and when a field changes."""
