@@ -87,7 +87,10 @@ def test_a_value_that_the_schema_refuses_is_not_missing(options):
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_a_guest_of_a_private_room_gets_the_value_or_its_refusal_but_no_default(options):
-    async with aio.Kukuri.open("first-test", **options) as ada, aio.Kukuri.open("first-test", **options) as ben:
+    async with (
+        aio.Kukuri.open("first-test", **options) as ada,
+        aio.Kukuri.open("first-test", **options) as ben,
+    ):
         hers = await ada.join("flat", key=Random(0).randbytes(32).hex(), state=True)
         await hers.state.set_many({"budget": 500, "rent": "high"})
         his = await ben.join(await hers.invite(), schema={"state": lambda value: isinstance(value, int)})

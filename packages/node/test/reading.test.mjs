@@ -114,7 +114,7 @@ test("the store of rooms joins a name only if an option says that it is meant", 
   await assert.rejects(join("family", { access: "public", invitationOnly: true }), { kind: "invalid_params" });
   assert.equal(await count(), before);
 
-  assert.equal((await join(invitation)).access, "group");
+  assert.equal((await join(invitation)).name, "Family");
   for (const [name, options, access] of [
     ["a", { access: "public" }, "public"],
     ["b", { invitationOnly: false }, "public"],
