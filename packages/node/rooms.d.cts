@@ -353,6 +353,8 @@ export interface Synced {
   complete: boolean;
   /** The neighbours have older messages that exceed this node's limits. */
   older: boolean;
+  /** True while keys of the state may still be on their way to this new device; otherwise absent. */
+  partial?: boolean;
   /** How many are stored. */
   messages: number;
   /** True unless another device or a keeper is known to hold every stored message and value that this device has written, and every file that it has shared in them. */
@@ -503,7 +505,7 @@ export interface SharedState<Value = any, ValueIn = any> {
   setMany(changes: Record<string, Written<Value, ValueIn> | undefined> | Iterable<readonly [string, Written<Value, ValueIn> | undefined]>): Promise<void>;
   /** Deletes a key for all members. */
   delete(key: string): Promise<void>;
-  /** Any member may have written the value: check it before you use it. */
+  /** Any member may have written the value: check it before you use it. If the room's schema refuses it, this and `entry` fail with `invalid`. */
   get(key: string, options?: StateReadOptions): Promise<Value | undefined>;
   /** Returns a key's value with its author and time. */
   entry(key: string, options?: StateReadOptions): Promise<RoomEntry<Value> | undefined>;
@@ -746,7 +748,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** Returns a string for `join`. That of a private room is a secret. */
   invite(options?: InviteOptions | "member" | "keeper"): Promise<string>;
   /**
-   * Resolves when a member has let this node into the group, and in other rooms at once. Fails with `invitation_used`,
+   * Resolves when a member has let this node into the group, and in a private room at once. Fails in a public room with `access_mismatch`; with `invitation_used`,
    * `invitation_expired`, `invitation_withdrawn`, `join_declined` or `removed`; after `timeoutMs` (60 s, may be `Infinity`) with `not_admitted`.
    */
   admitted(options?: { timeoutMs?: number }): Promise<void>;

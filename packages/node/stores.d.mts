@@ -5,11 +5,14 @@
  */
 import type { Account, AccountInfo, CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomInvitation, RoomJoinRequest, RoomMember, RoomMessage, RoomPerson, Rooms, RoomSignal, SharedFile, Synced } from "./rooms.d.cts";
 
-/** `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
+/** `loading`: also while a store of entries is empty and the state has yet to arrive. `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
 export type Status = { status: "loading" | "ready" | "not_admitted"; error: null } | { status: "failed"; error: Error & { kind?: string } };
 
 /** The same object until something changes. `data` is empty while it loads, and stays after a failure. `retry` restarts a failed store. */
 export type Snapshot<Data, More = unknown> = Readonly<Status & { data: Data; retry: () => void } & More>;
+
+/** Like a `Snapshot`. While the schema refuses the key's value, the status is `error`, and `error.kind` is `invalid`. */
+export type EntrySnapshot<Value> = Snapshot<RoomEntry<Value> | undefined> | Readonly<{ status: "error"; error: Error & { kind: "invalid" }; data: undefined; retry: () => void }>;
 
 /** It does its work only while it has subscribers. */
 export interface Store<Value> {
@@ -52,13 +55,13 @@ export interface Paging {
 export interface RoomsActions<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** Creates a group with the store's options, and lists it. */
   create: (name: string) => Promise<Room<Data, Value, DataIn, ValueIn>>;
-  /** Joins and remembers a room with the store's options, and lists it. A public room's name causes a warning, unless `invitationOnly` is set. */
+  /** Joins and remembers a room with the store's options, and lists it. It takes only invitations, unless it gets `access`, `password`, `key` or `invitationOnly: false`. */
   join: <D = Data, V = Value, DIn = DataIn, VIn = ValueIn>(which: string | { invitation: string }, options?: JoinOptions<D, V, DIn, VIn>) => Promise<Room<D, V, DIn, VIn>>;
 }
 
 /** `mine` is that of the room's `state`. */
 export type RoomInfo = Pick<Room, "name" | "standing" | "person" | "role" | "inDoubt" | "away" | "awaitsApproval" | "requestState" | "otherDeviceAsks" | "adminsOnly" | "ruling" | "hidden"> & { mine: string };
-export type SyncInfo = Pick<Synced, "state" | "complete" | "older" | "unsent" | "unsentFiles"> & { progress: { fetched: number; expected: number } | null };
+export type SyncInfo = Pick<Synced, "state" | "complete" | "older" | "unsent" | "unsentFiles"> & { partial: boolean; progress: { fetched: number; expected: number } | null };
 export type FileProgress = { progress: { bytes: number; size: number } | null };
 export type AccountActions = Omit<Account, "get" | "settings">;
 export type OfflineSwitch = { setOffline: (offline: boolean) => Promise<void> };
@@ -91,7 +94,7 @@ export declare function unreadStore(room: MaybeRoom, mark?: string, filters?: Un
 /** The entries of the state whose keys begin with `prefix`, in key order. An unchanged entry stays the same object. */
 export declare function entriesStore<Value = any>(room: MaybeRoom<any, Value>, prefix?: string): Store<Snapshot<readonly RoomEntry<Value>[]>>;
 /** One entry of the state, or undefined if the key has no value. */
-export declare function entryStore<Value = any>(room: MaybeRoom<any, Value>, key: string): Store<Snapshot<RoomEntry<Value> | undefined>>;
+export declare function entryStore<Value = any>(room: MaybeRoom<any, Value>, key: string): Store<EntrySnapshot<Value>>;
 /** The devices that are online, this one first. */
 export declare function membersStore(room: MaybeRoom): Store<Snapshot<readonly RoomMember[]>>;
 /** A group's people, online or not. */
