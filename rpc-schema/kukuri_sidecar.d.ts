@@ -2,12 +2,14 @@
 
 export type ErrorKind = "parse_error" | "internal_error" | "invalid_params" | "method_not_found" | "invalid_request" | "not_initialized" | "already_initialized" | "protocol_mismatch" | "cancelled" | "shutting_down" | "invalid_config" | "env_locked" | "profile_in_use" | "identity_corrupt" | "storage_error" | "unknown_subscription" | "outcome_unknown" | "host_identity" | "backup_damaged" | "backup_too_new" | "wrong_password" | "profile_locked" | "profile_too_new" | "invalid_peer" | "no_addresses" | "unknown_peer" | "peer_blocked" | "unsupported_by_peer" | "not_delivered" | "dial_timeout" | "handshake_failed" | "identity_mismatch" | "refused" | "offline" | "udp_blocked" | "relay_unavailable" | "dns_failure" | "address_in_use" | "unknown_topic" | "message_too_large" | "mode_mismatch" | "no_neighbors" | "duplicate_message" | "access_mismatch" | "unknown_message" | "last_copy" | "move_incomplete" | "member_absent" | "no_handler" | "handler_failed" | "request_timeout" | "not_owner" | "not_caught_up" | "not_admitted" | "invitation_expired" | "invitation_used" | "invitation_withdrawn" | "removed" | "not_permitted" | "unknown_member" | "in_doubt" | "join_declined" | "device_key_shared" | "limit_reached" | "rate_limited" | "unknown_blob" | "blob_too_large" | "blob_corrupt" | "source_changed" | "transfer_stalled" | "disk_full" | "file_error" | "file_exists";
 
-/** Params of `account.add`. Give one of the two. */
+/** Params of `account.add`. Give `topic_id` or `endpoint_id`. */
 export interface AccountAddParams {
   /** A `local` or `offered` group. Default: null. */
   topic_id?: string | null;
   /** A `held` device. Default: null. */
   endpoint_id?: string | null;
+  /** true: enter although this device was restored with a key that the group has removed, which lets the old computer in too. false: fail with `device_key_shared`. Default: false. */
+  same_device?: boolean;
 }
 
 /** The result of `account.get` has changed. */
@@ -124,6 +126,8 @@ export interface AccountJoinParams {
   private_messages?: boolean;
   /** A name for this device. With a link, only the link's name counts. Default: null. */
   name?: string | null;
+  /** true: join although this device was restored with a key that a group has removed. That group then still needs `account.add`. false: fail with `device_key_shared`. Default: false. */
+  same_device?: boolean;
 }
 
 /** Params of `account.leave`. */

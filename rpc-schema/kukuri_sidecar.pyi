@@ -23,11 +23,13 @@ class EventHeader(TypedDict, total=False):
     """Unix time of the event in milliseconds."""
 
 class AccountAddParams(TypedDict, total=False):
-    """Params of `account.add`. Give one of the two."""
+    """Params of `account.add`. Give `topic_id` or `endpoint_id`."""
     topic_id: str | None
     """A `local` or `offered` group."""
     endpoint_id: str | None
     """A `held` device."""
+    same_device: bool
+    """true: enter although this device was restored with a key that the group has removed, which lets the old computer in too. false: fail with `device_key_shared`."""
 
 class AccountChangedEvent(EventHeader, total=False):
     """The result of `account.get` has changed."""
@@ -133,6 +135,8 @@ class AccountJoinParams(TypedDict, total=False):
     """true: this device hands its earlier private conversations to the other devices."""
     name: str | None
     """A name for this device. With a link, only the link's name counts."""
+    same_device: bool
+    """true: join although this device was restored with a key that a group has removed. That group then still needs `account.add`. false: fail with `device_key_shared`."""
 
 class AccountLeaveParams(TypedDict, total=False):
     """Params of `account.leave`."""

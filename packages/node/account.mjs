@@ -159,10 +159,10 @@ export class Account {
     return (await this.#change("link", options)).link;
   }
 
-  /** @param {string} secret @param {{ peers?: string[], privateMessages?: boolean, name?: string }} options */
+  /** @param {string} secret @param {{ peers?: string[], privateMessages?: boolean, name?: string, sameDevice?: boolean }} options */
   async join(secret, options = {}) {
-    checkOptions("account.join", options, ["peers", "privateMessages", "name"]);
-    await this.#change("join", { secret, bootstrap: options.peers, private_messages: options.privateMessages, name: options.name });
+    checkOptions("account.join", options, ["peers", "privateMessages", "name", "sameDevice"]);
+    await this.#change("join", { secret, bootstrap: options.peers, private_messages: options.privateMessages, name: options.name, same_device: options.sameDevice });
   }
 
   /** @param {string} id @param {{ onProgress?: (progress: FetchProgress) => void, signal?: AbortSignal }} options */
@@ -209,9 +209,10 @@ export class Account {
     return await this.#preview("remove", { endpoint_id: id });
   }
 
-  /** @param {string} id */
-  async addRoom(id) {
-    await this.#change("add", { topic_id: id });
+  /** @param {string} id @param {{ sameDevice?: boolean }} options */
+  async addRoom(id, options = {}) {
+    checkOptions("account.addRoom", options, ["sameDevice"]);
+    await this.#change("add", { topic_id: id, same_device: options.sameDevice });
   }
 
   /** @param {string} id */

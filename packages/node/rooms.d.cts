@@ -873,7 +873,7 @@ export interface Account<Value = any> {
   /** Returns a secret string with which one device or keeper joins the account. */
   link(options?: { role?: "device" | "keeper"; name?: string }): Promise<string>;
   /** Takes a link or the recovery secret. Ask the user first: a stranger's link collects the keys of groups that are joined afterwards. */
-  join(secret: string, options?: { peers?: string[]; privateMessages?: boolean; name?: string }): Promise<void>;
+  join(secret: string, options?: { peers?: string[]; privateMessages?: boolean; name?: string; sameDevice?: boolean }): Promise<void>;
   /** Fetches all that another device holds. That device then calls `finishMove`. */
   fetch(deviceId: string, options?: { onProgress?: (progress: FetchProgress) => void; signal?: AbortSignal }): Promise<Omit<AccountFetchResult, "unreadable"> & { unreadable: UnreadableFile[] }>;
   /**
@@ -887,8 +887,8 @@ export interface Account<Value = any> {
   remove(deviceId: string): Promise<AccountRemoveResult>;
   /** Returns what `remove` would as far as it is known now, and changes nothing. */
   previewRemove(deviceId: string): Promise<AccountRemoveResult>;
-  /** Shares a `local` group with the other devices, or enters an `offered` one. */
-  addRoom(roomId: string): Promise<void>;
+  /** Shares a `local` group with the other devices, or enters an `offered` one. `sameDevice` is that of `node.join`. */
+  addRoom(roomId: string, options?: { sameDevice?: boolean }): Promise<void>;
   /** Stops listing a group that this device is not in. Its key stays, so `addRoom` still enters it. */
   forgetRoom(roomId: string): Promise<void>;
   /** Lets a `held` device get groups again. */

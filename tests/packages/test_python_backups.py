@@ -1,10 +1,13 @@
 """Both Python clients refuse a backup without a password, and a join with a removed key."""
 
 import os
+from contextlib import AsyncExitStack
+from inspect import isawaitable
 
 import pytest
 from kukuri_client import Kukuri, RpcError, TestNetwork, aio
 
+from e2e.hosts import until
 from kits.listeners import heard
 from peers.sidecar import DEADLINE_S, ROOT, command
 
@@ -59,3 +62,45 @@ async def test_a_removed_key_joins_only_with_same_device(options, tmp_path):
             with fails("device_key_shared"):
                 ben.join(room.invite())
             ben.join(room.invite(), same_device=True).admitted()
+
+
+@pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
+async def test_a_removed_key_follows_an_account_only_with_same_device(options, tmp_path, is_async):
+    async def done(result):
+        return await result if isawaitable(result) else result
+
+    async def shows(status):
+        async def is_so():
+            return [one.status for one in (await done(ben.account.get())).rooms] == [status]
+
+        await until(is_so, f"the status {status}")
+
+    async with AsyncExitStack() as stack:
+        ada = stack.enter_context(Kukuri.open(**options))
+        phone = stack.enter_context(Kukuri.open(data_dir=tmp_path / "phone", **options))
+        room = ada.create("allotment")
+        with Kukuri.open(data_dir=tmp_path / "old", **options) as laptop:
+            (theirs := laptop.join(room.invite())).admitted()
+            standings = heard(theirs, "standing")
+            room.remove(laptop.id)
+            while standings.get(timeout=DEADLINE_S) != "removed":
+                pass
+            laptop.backup(tmp_path / "backup", unencrypted=True)
+        Kukuri.restore(tmp_path / "backup", data_dir=tmp_path / "new", **PROGRAM)
+        secret = phone.account.create()
+        phone.join(room.invite()).admitted()
+        if is_async:
+            ben = await stack.enter_async_context(aio.Kukuri.open(data_dir=tmp_path / "new", **options))
+        else:
+            ben = stack.enter_context(Kukuri.open(data_dir=tmp_path / "new", **options))
+        await done(ben.call("topic.leave", topic_id=room.id, discard=True))
+        link = phone.account.link()
+        with fails("device_key_shared"):
+            await done(ben.account.join(link))
+        await done(ben.account.join(link, same_device=True))
+        await shows("offered")
+        await done(ben.account.unlock(secret))
+        with fails("device_key_shared"):
+            await done(ben.account.add_room(room.id))
+        await done(ben.account.add_room(room.id, same_device=True))
+        await shows("in")

@@ -5,6 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Kukuri, Sidecar, TestNetwork } from "../client.mjs";
 import { command, env, initialize } from "../testing/real_sidecar.mjs";
@@ -36,6 +37,33 @@ test("a backup needs a password, and a removed key joins only with sameDevice", 
   const ben = await open(t, "new");
   await assert.rejects(ben.join(await room.invite()), { kind: "device_key_shared", message: /as a new device/ });
   await (await ben.join(await room.invite(), { sameDevice: true })).admitted();
+});
+
+test("a removed key joins an account, and enters a group by it, only with sameDevice", LIMIT, async (t) => {
+  const [ada, phone, laptop, path] = [await open(t), await open(t, "phone"), await open(t, "stolen"), join(folder, "second-backup")];
+  const room = await ada.create("allotment");
+  const theirs = await laptop.join(await room.invite());
+  await theirs.admitted();
+  const removed = new Promise((resolve) => theirs.on("standing", (standing) => standing === "removed" && resolve()));
+  await room.remove(laptop.id);
+  await removed;
+  await laptop.backup(path, { unencrypted: true });
+  await laptop.close();
+  await Kukuri.restore(path, { dataDir: join(folder, "restored"), command, env });
+  const secret = await phone.account.create();
+  await (await phone.join(await room.invite())).admitted();
+  const [ben, link] = [await open(t, "restored"), await phone.account.link()];
+  await ben.call("topic.leave", { topic_id: room.id, discard: true });
+  const shows = async (wanted) => {
+    while ((await ben.account.get()).rooms[0]?.status !== wanted) await sleep(100, undefined, { signal: t.signal });
+  };
+  await assert.rejects(ben.account.join(link), { kind: "device_key_shared" });
+  await ben.account.join(link, { sameDevice: true });
+  await shows("offered");
+  await ben.account.unlock(secret);
+  await assert.rejects(ben.account.addRoom(room.id), { kind: "device_key_shared" });
+  await ben.account.addRoom(room.id, { sameDevice: true });
+  await shows("in");
 });
 
 test("a late provider that never answers puts an earlier caller out", LIMIT, async (t) => {

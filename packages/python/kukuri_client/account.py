@@ -57,9 +57,17 @@ class Account:
         peers: Sequence[str] = (),
         private_messages: bool = True,
         name: str | None = None,
+        same_device: bool = False,
     ) -> None:
         """Join by a link or the recovery secret. Ask the user first: a stranger's link collects keys."""
-        self._change("join", secret=secret, bootstrap=peers, private_messages=private_messages, name=name)
+        self._change(
+            "join",
+            secret=secret,
+            bootstrap=peers,
+            private_messages=private_messages,
+            name=name,
+            same_device=same_device,
+        )
 
     def fetch(self, device_id: str, *, on_progress: Listener | None = None) -> DeviceFetch:
         """Fetch all that another device holds. That device then calls ``finish_move``."""
@@ -86,9 +94,9 @@ class Account:
         """Return what ``remove`` would as far as it is known now, and change nothing."""
         return removal_of(self._node._run(self._state.preview("remove", endpoint_id=device_id)))
 
-    def add_room(self, room_id: str) -> None:
+    def add_room(self, room_id: str, *, same_device: bool = False) -> None:
         """Share a ``local`` group with the other devices, or enter an ``offered`` one."""
-        self._change("add", topic_id=room_id)
+        self._change("add", topic_id=room_id, same_device=same_device)
 
     def forget_room(self, room_id: str) -> None:
         """Stop listing a group that this device is not in. Its key stays, so ``add_room`` still enters it."""

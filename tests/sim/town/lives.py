@@ -217,7 +217,9 @@ class Life(Mishaps, Departures, Defaults):
     async def rejoins_account(self, person):
         await self._get_keeper(person)
         await (device := person.devices[0]).call("account.leave")
-        await device.call("account.join", secret=person.secret, bootstrap=[person.keeper.id])
+        await device.call(
+            "account.join", secret=person.secret, bootstrap=[person.keeper.id], same_device=True
+        )
         await self._enters(device, [])
         await self._release(person, device)
         for room in self._rooms_of(person):
@@ -385,7 +387,7 @@ class Life(Mishaps, Departures, Defaults):
             device.never_in.discard(room.id)
         for device in person.devices[1:]:
             await self._unlock(person, device)
-            await device.call("account.add", topic_id=room.id)
+            await device.call("account.add", topic_id=room.id, same_device=True)
 
     @asynccontextmanager
     async def _friend_away(self, person, is_away):

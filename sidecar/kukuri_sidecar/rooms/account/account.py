@@ -129,7 +129,8 @@ class Account:
         self._files, groups = files, files.groups
         self._groups, self._context, self._own_ticket = groups, groups.context, own_ticket
         self._driver = driver = NodeDriver(groups, home, own_ticket)
-        self._rules = core.Account(driver, driver.home.group, driver.ledger)
+        was_removed = driver.was_removed if groups.shared_key else None
+        self._rules = core.Account(driver, driver.home.group, driver.ledger, was_removed)
         self.store = Store(driver.state, self._rules.require_writer)
         self._working, self._woken = anyio.Lock(), Bell()
         self.completeness, self.keys = Completeness(driver, files), Keys(driver)
@@ -316,9 +317,9 @@ class Account:
         """Return the devices that are another person than this one in a group."""
         return list(map(EndpointId, self._rules.split_from(room)))
 
-    async def add_room(self, room: TopicId) -> None:
+    async def add_room(self, room: TopicId, *, same_device: bool) -> None:
         """Share a local group, or enter an offered one."""
-        self._checked().add(room)
+        self._checked().add(room, same_device=same_device)
         await self._work()
 
     async def forget_room(self, room: TopicId) -> None:

@@ -105,6 +105,13 @@ class NodeDriver:
         """Return whether another device or a keeper is known to hold an End."""
         return self.of(room).is_heard(record)
 
+    def was_removed(self, room: bytes) -> bool:
+        """Return whether a restored device knows that a group which it is not in has removed its key."""
+        shared_key, membership = self._service.shared_key, self.find(room)
+        if shared_key and membership:
+            return shared_key.was_removed(membership.group)
+        return bool(shared_key and shared_key.has_left(self.home.group.device, room))
+
     # --- writing -------------------------------------------------------------------------------------------
 
     async def save_ledger(self) -> None:

@@ -18,6 +18,7 @@ from kukuri_sidecar.rooms.groups.service import Groups
 from kukuri_sidecar.wire.account import encode_label, encode_ledger
 from kukuri_sidecar.wire.account_secret import SECRET_BYTES, decode_secret, encode_secret
 from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import encode_record
 from kukuri_sidecar.wire.ticket import parse_peer
 
@@ -34,6 +35,14 @@ class Entrance(NamedTuple):
 
     def __repr__(self) -> str:
         return f"Entrance({self.how})"
+
+    def refuse_shared_key(self, groups: Groups) -> None:
+        """Raise DeviceKeyShared if a restored key is known to be removed, or have a link's request marked."""
+        if groups.shared_key:
+            joined = [one.group for one in groups.open.values()]
+            groups.shared_key.check_account(groups.context.secret, self.request.topic_id, joined)
+        if self.how == "link" and isinstance(self.request.keys, GroupKeys):
+            self.request.keys.refuses_shared_key = True
 
     async def join(self, groups: Groups, *, private_messages: bool, name: str) -> None:
         """Join the home, whose entry in the profile has the ledger from the start."""

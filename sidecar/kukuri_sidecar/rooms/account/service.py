@@ -101,21 +101,31 @@ class Accounts(Service):
             await anyio.to_thread.run_sync(_import_modules)
             from kukuri_sidecar.rooms.account import entering
 
+            self._require_none()
             recovery, entrance = entering.new(self._groups)
             await self._enter(entrance, private_messages=private_messages, name=name)
             return recovery
 
     async def join(
-        self, text: str, bootstrap: tuple[PeerHint, ...], *, private_messages: bool, name: str
+        self,
+        text: str,
+        bootstrap: tuple[PeerHint, ...],
+        *,
+        private_messages: bool,
+        name: str,
+        same_device: bool,
     ) -> None:
-        """Enter by a link or the secret. Also raises InvalidParams and InvitationExpired."""
+        """Enter by a link or the secret. Also raises InvalidParams, InvitationExpired and DeviceKeyShared."""
         async with self._lock:
             await anyio.to_thread.run_sync(_import_modules)
             from kukuri_sidecar.rooms.account import entering
 
-            await self._enter(
-                entering.read(self._groups, text, bootstrap), private_messages=private_messages, name=name
-            )
+            entrance = entering.read(self._groups, text, bootstrap)
+            await self._groups.prepare()
+            self._require_none()
+            if not same_device:
+                entrance.refuse_shared_key(self._groups)
+            await self._enter(entrance, private_messages=private_messages, name=name)
 
     async def leave(self) -> list[Note]:
         """Leave the account, and return warnings. Raises ModeMismatch or StorageError."""
@@ -124,9 +134,11 @@ class Accounts(Service):
             await self._erase()
             return notes
 
-    async def _enter(self, entrance: Entrance, *, private_messages: bool, name: str) -> None:
+    def _require_none(self) -> None:
         if self.current and not self.current.is_empty:
             raise ModeMismatch("this device has an account already: unlock it, or call account.leave first")
+
+    async def _enter(self, entrance: Entrance, *, private_messages: bool, name: str) -> None:
         await self._erase()
         if self._groups.topics.find(home := entrance.request.topic_id):
             raise ModeMismatch(

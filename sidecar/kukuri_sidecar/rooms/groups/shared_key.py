@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 import os
+from collections.abc import Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -15,12 +16,20 @@ from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
 if TYPE_CHECKING:
     from kukuri_sidecar.node.storage.writer import Writer
     from kukuri_sidecar.proto.group.group import Group
+    from kukuri_sidecar.wire.keys import SecretKey
 
 MAX_LEFT = 1024  # Ours: far more groups than ever remove one device. The oldest is forgotten.
 REFUSAL = (
     "this device was removed from the group, and was restored with the key of its original, so joining would "
     "let that computer back in too: restore the backup into an empty folder as a new device (`new_device`, "
     "--new-device), or if the old computer is safe, join with `same_device` (--same-device)"
+)
+_RESTORED = "and was restored with the key of its original"
+_NEW_DEVICE = "restore the backup into an empty folder as a new device (`new_device`, --new-device)"
+OF_ACCOUNT = f"this device was removed from the account, {_RESTORED}: {_NEW_DEVICE}"
+OF_ANY_GROUP = (
+    f"this device was removed from a group, {_RESTORED}, so the account would take in that computer too: "
+    f"{_NEW_DEVICE}, or if the old computer is safe, join with `same_device`"
 )
 
 
@@ -44,7 +53,19 @@ class SharedKey:
         if group.own:
             return False
         grants = group.log.devices_with(group.device.endpoint_id)
-        return any(one.removals for one in grants) or _mark(group) in self._left
+        return any(one.removals for one in grants) or self.has_left(group.device, group.keys.topic_id)
+
+    def has_left(self, device: SecretKey, room: bytes) -> bool:
+        """Return whether this device has left a group that had removed its key."""
+        return _mark(device, room) in self._left
+
+    def check_account(self, device: SecretKey, home: bytes, groups: Collection[Group]) -> None:
+        """Raise DeviceKeyShared if the account or a group has removed the key, and not taken it back."""
+        removed = [one.keys.topic_id for one in groups if self.was_removed(one)]
+        if home in removed or self.has_left(device, home):
+            raise DeviceKeyShared(OF_ACCOUNT)
+        if removed or set(self._left) - {_mark(device, one.keys.topic_id) for one in groups}:
+            raise DeviceKeyShared(OF_ANY_GROUP)
 
     def mark(self, offer: GroupKeys) -> None:
         """Leave the check to the members as well, since a backup may be older than the removal."""
@@ -66,7 +87,7 @@ class SharedKey:
 
     async def note_leave(self, group: Group, writer: Writer) -> None:
         """Remember a removal whose log is about to be erased."""
-        await writer.call(self._add, _mark(group))
+        await writer.call(self._add, _mark(group.device, group.keys.topic_id))
 
     def _add(self, mark: bytes) -> None:
         if mark not in self._left:
@@ -75,6 +96,6 @@ class SharedKey:
                 self._profile.write(RESTORED_FILE, b"\n".join(self._left))
 
 
-def _mark(group: Group) -> bytes:
+def _mark(device: SecretKey, room: bytes) -> bytes:
     """Return a name for the group that means nothing without the device's key, as the file is not sealed."""
-    return hmac.digest(group.device.seed, b"removed from " + group.keys.topic_id, "sha256")[:8].hex().encode()
+    return hmac.digest(device.seed, b"removed from " + room, "sha256")[:8].hex().encode()

@@ -22,6 +22,7 @@ from kukuri_sidecar.common_types import (
 )
 from kukuri_sidecar.errors import (
     OUTSIDE_GROUP,
+    DeviceKeyShared,
     InvalidPeer,
     InvitationExpired,
     LastCopy,
@@ -103,6 +104,13 @@ class AccountJoinParams(Params):
     name: Annotated[
         DeviceName, Meta(description="A name for this device. With a link, only the link's name counts.")
     ] = None
+    same_device: Annotated[
+        bool,
+        Meta(
+            description="true: join although this device was restored with a key that a group has removed. "
+            "That group then still needs `account.add`. false: fail with `device_key_shared`."
+        ),
+    ] = False
 
 
 class AccountFetchParams(Params):
@@ -179,10 +187,17 @@ class AccountRemoveResult(Result):
 
 
 class AccountAddParams(Params):
-    """Params of `account.add`. Give one of the two."""
+    """Params of `account.add`. Give `topic_id` or `endpoint_id`."""
 
     topic_id: Annotated[TopicIdText | None, Meta(description="A `local` or `offered` group.")] = None
     endpoint_id: Annotated[EndpointIdText | None, Meta(description="A `held` device.")] = None
+    same_device: Annotated[
+        bool,
+        Meta(
+            description="true: enter although this device was restored with a key that the group has "
+            "removed, which lets the old computer in too. false: fail with `device_key_shared`."
+        ),
+    ] = False
 
 
 class AccountForgetParams(Params):
@@ -331,7 +346,7 @@ async def account_link(call: Call, params: AccountLinkParams) -> AccountLinkResu
     return AccountLinkResult(await call.server.node.accounts.require().link(params.role, params.name or ""))
 
 
-@rpc("account.join", errors=(ModeMismatch, InvalidPeer, InvitationExpired, StorageError))
+@rpc("account.join", errors=(ModeMismatch, InvalidPeer, InvitationExpired, StorageError, DeviceKeyShared))
 async def account_join(call: Call, params: AccountJoinParams) -> AccountResult:
     """Make this device one of an account. The call waits for the disk, but not for the network.
 
@@ -340,7 +355,11 @@ async def account_join(call: Call, params: AccountJoinParams) -> AccountResult:
     bootstrap = tuple(read_peer(text, at) for at, text in enumerate(params.bootstrap))
     call.server.node.peers.note_named(*bootstrap)
     await call.server.node.accounts.join(
-        params.secret, bootstrap, private_messages=params.private_messages, name=params.name or ""
+        params.secret,
+        bootstrap,
+        private_messages=params.private_messages,
+        name=params.name or "",
+        same_device=params.same_device,
     )
     return _shown(call)
 
@@ -376,12 +395,13 @@ async def account_remove(call: Call, params: AccountRemoveParams) -> AccountRemo
     return AccountRemoveResult(exposed, incomplete, pending, unknown, *noted(notes))
 
 
-@rpc("account.add", errors=(*_ERRORS, UnknownTopic, UnknownMember))
+@rpc("account.add", errors=(*_ERRORS, UnknownTopic, UnknownMember, DeviceKeyShared))
 async def account_add(call: Call, params: AccountAddParams) -> AccountResult:
     """Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device."""
     accounts = call.server.node.accounts
     if params.topic_id and not params.endpoint_id:
-        await accounts.require().add_room(read_topic_id(params.topic_id, "topic_id"))
+        account, room = accounts.require(), read_topic_id(params.topic_id, "topic_id")
+        await account.add_room(room, same_device=params.same_device)
     elif params.endpoint_id and not params.topic_id:
         await accounts.require().release(read_endpoint_id(params.endpoint_id))
     else:

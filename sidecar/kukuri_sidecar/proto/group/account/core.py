@@ -10,6 +10,7 @@ from typing import Literal
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import (
+    DeviceKeyShared,
     LimitReached,
     ModeMismatch,
     NotAdmitted,
@@ -37,6 +38,11 @@ from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_topic import KEY_BYTES
 
 UNLOCKED_S = 600.0
+KEY_SHARED = (
+    "this device was removed from the group, and was restored with the key of its original, so entering "
+    "would let that computer back in too: restore the backup into an empty folder as a new device "
+    "(`new_device`, --new-device), or if the old computer is safe, add the group with `same_device`"
+)
 
 
 def found(secret: bytes, device: SecretKey, rng: Rng, wall_ms: Callable[[], int], *, is_new: bool) -> Group:
@@ -56,12 +62,15 @@ def first_ledger(
 class Account:
     """After any call or change, run ``work`` and carry out its plan, one plan at a time."""
 
-    def __init__(self, driver: Driver, home: Group, ledger: Ledger) -> None:
+    def __init__(
+        self, driver: Driver, home: Group, ledger: Ledger, was_removed: Callable[[bytes], bool] | None = None
+    ) -> None:
+        """Only a device that has kept its key in a restore has ``was_removed``, which takes a room."""
         self.home, self.ledger = home, ledger
         self.obstacles: dict[bytes, str] = {}  # Why the node could not carry out a join, by room.
-        self._driver = driver
+        self._driver, self._was_removed = driver, was_removed
         self._paper: Paper | None = None
-        self._entering = Entering()
+        self._entering = Entering(is_key_shared=was_removed is not None)
         self._leaving: dict[bytes, Group] = {}
         home.admit_to_home = self._admit
 
@@ -72,7 +81,7 @@ class Account:
 
     def rehearsal(self, driver: Driver) -> Account:
         """Return a copy for a dry run. ``driver`` must show copies of the groups."""
-        copy = Account(driver, copy_of(self.home), deepcopy(self.ledger))
+        copy = Account(driver, copy_of(self.home), deepcopy(self.ledger), self._was_removed)
         copy._paper = self._paper and self._paper.copy_for(copy.home)
         return copy
 
@@ -92,6 +101,7 @@ class Account:
         if survey.is_member and not ledger.is_recovering:
             removing.sweep(survey)
             self._follow_approved(survey)
+            self._stay_out(survey)
             self._entering.work(survey, plan)
             sharing.publish(survey, plan)
         return plan
@@ -135,6 +145,7 @@ class Account:
                 paper.withdraw_links()
         self._paper = None
         self._entering.returning.clear()
+        self._entering.trusted.clear()
         for group in self._driver.groups().values():
             group.lent_key = group.lent_request = None
 
@@ -178,8 +189,11 @@ class Account:
                 proof = paper.device.sign(binding(survey.home_id, "release", device, cause))
                 self.ledger.releases.setdefault(bytes(device), {})[cause] = proof
 
-    def add(self, room: bytes) -> None:
-        """Share a local group, or enter an offered one. Raises UnknownTopic, NotPermitted or Removed."""
+    def add(self, room: bytes, *, same_device: bool = False) -> None:
+        """Share a local group, or enter an offered one.
+
+        Raises UnknownTopic, NotPermitted, Removed or DeviceKeyShared.
+        """
         self.require_writer()
         survey, room = self._survey(), bytes(room)
         group = survey.groups.get(room)
@@ -187,11 +201,16 @@ class Account:
             raise UnknownTopic("neither the account nor this device has this group: see account.get")
         if survey.is_split(room):
             raise NotPermitted(status.SPLIT, needs="nobody")
-        if group and has_removed(group, survey.own_id):
-            if not survey.later_keys(room):
-                raise Removed(status.SHUT_OUT)
+        is_removed = group and has_removed(group, survey.own_id)
+        if is_removed and not survey.later_keys(room):
+            raise Removed(status.SHUT_OUT)
+        if not same_device and self._was_removed and self._was_removed(room):
+            raise DeviceKeyShared(KEY_SHARED)
+        if group and is_removed:
             with self._signing():  # Only the secret proves that the user asks, and not a thief.
                 self._entering.returning[room] = group.keys
+        if same_device:
+            self._entering.trusted.add(room)
         self.ledger.local.discard(room)
         self.ledger.forgotten.discard(room)
         self._leaving.pop(room, None)
@@ -234,6 +253,7 @@ class Account:
         if room in survey.groups and (room in self.ledger.rooms or room in survey.reports):
             self._leaving[room] = survey.groups[room]
             self._entering.returning.pop(room, None)
+            self._entering.trusted.discard(room)
             self._set_state(survey, room, "left")
 
     def decline(self, room: bytes) -> bool:
@@ -289,6 +309,14 @@ class Account:
             is_due = group.defers and room not in self._leaving and applying.inside(survey, room)
             if is_due and survey.state_of(room, survey.own_id) == "left" and applying.awaited(survey, room):
                 self._set_state(survey, room, "waiting")
+
+    def _stay_out(self, survey: Survey) -> None:
+        """A group that was left after it had removed a shared key is only offered, even if others are in."""
+        if self._was_removed:
+            for room in survey.rooms:
+                is_unasked = room not in survey.groups and room not in self._entering.trusted
+                if is_unasked and survey.is_wanted(room) and self._was_removed(room):
+                    self._set_state(survey, room, "left")
 
     def _set_state(self, survey: Survey, room: bytes, state: Literal["waiting", "left"]) -> None:
         report = self.ledger.rooms.get(room) or replace(survey.best_report(room), has_key=False)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from kukuri_sidecar.proto.group.account import removing
 from kukuri_sidecar.proto.group.account.driver import Join, Plan
 from kukuri_sidecar.proto.group.account.survey import Survey, has_removed, has_unused_key
-from kukuri_sidecar.proto.group.asking import by_ticket, came_by, public_key
+from kukuri_sidecar.proto.group.asking import SHARED_MARK, by_ticket, came_by, public_key
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.keyring import random_bytes
 from kukuri_sidecar.wire.account import binding, unseal
@@ -22,7 +22,9 @@ TURN_MS = 20_000  # Ours: a link may be a fake, or unknown to the members, so th
 class Entering:
     """Remembers only what a restart may forget."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_key_shared: bool) -> None:
+        self._is_key_shared = is_key_shared  # A restore has kept this device's key, so a thief may have it.
+        self.trusted: set[bytes] = set()  # The groups that the host has added with `same_device`.
         self._tried: dict[bytes, dict[bytes, int]] = {}  # When each way was last taken, by room.
         self._refused: dict[bytes, bytes] = {}  # The last link that a member has refused, by room.
         # The groups that have removed us and that the host has added, until it gives them other keys.
@@ -35,8 +37,11 @@ class Entering:
             group = survey.groups.get(room)
             if group and not group.own:
                 _admit_owner(group)
+            if group and survey.paper and room in self.trusted and has_removed(group, survey.own_id):
+                self.returning.setdefault(room, group.keys)  # The log has come since the host's call.
             if group and group.own:
                 self.returning.pop(room, None)
+                self.trusted.discard(room)
                 _return_key(survey, room, group, plan)
             elif group and self.returning.get(room) is group.keys:
                 _ask_again(survey, room, group, plan)
@@ -48,7 +53,9 @@ class Entering:
 
     def _enter(self, survey: Survey, room: bytes, group: Group | None, plan: Plan) -> None:
         ledger, tried, now = survey.ledger, self._tried[room], survey.home.wall_ms()
-        ways = _ways(survey, room, group)
+        # The members refuse a marked request if they have removed the key, which a backup may not show.
+        mark = SHARED_MARK if self._is_key_shared and room not in self.trusted else b""
+        ways = _ways(survey, room, group, mark)
         if group and group.keys.bound and group.refusal == "withdrawn":
             self._refused[room] = group.keys.bound
         if is_applicant := bool(group and group.keys.door):  # A dead link must not end its request again.
@@ -124,8 +131,8 @@ def _has_own_key(survey: Survey, room: bytes, group: Group) -> bool:
     return bool(group.keys.person) and public_key(group.keys.person) != survey.ledger.borrowed.get(room)
 
 
-def _ways(survey: Survey, room: bytes, group: Group | None) -> list[GroupKeys]:
-    """Links come first, as entering by the key puts that on the disk."""
+def _ways(survey: Survey, room: bytes, group: Group | None, mark: bytes) -> list[GroupKeys]:
+    """Links come first, as entering by the key puts that on the disk. Nobody links a removed device."""
     ways, person = [], group.keys.person if group else b""
     for value in survey.links.get(room, ()):
         plain = unseal(value, survey.home.device, binding(survey.home_id, "link", room))
@@ -138,7 +145,7 @@ def _ways(survey: Survey, room: bytes, group: Group | None) -> list[GroupKeys]:
     ):
         reported = survey.best_report(room).person
         for key in sorted(survey.keys.get(room, ()), key=lambda one: not one.value.startswith(reported)):
-            plain, nonce = survey.paper.open(key), random_bytes(survey.home.rng, NONCE_BYTES)
+            plain, nonce = survey.paper.open(key), random_bytes(survey.home.rng, NONCE_BYTES) + mark
             secret, seed = room + plain[:KEY_BYTES], plain[KEY_BYTES:]
             ways.append(GroupKeys(secret, is_keeper=False, ticket=seed, person=seed, nonce=nonce))
     return [one for one in ways if group is None or _may_replace(survey, room, group, one)]
