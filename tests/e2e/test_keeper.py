@@ -8,6 +8,7 @@ import shlex
 import sqlite3
 import subprocess
 from contextlib import asynccontextmanager, closing
+from http.client import HTTPConnection
 from string import Template
 
 import anyio
@@ -311,7 +312,7 @@ async def test_a_keeper_follows_its_files_of_authors(line, tmp_path):
         tmp_path / "favour",
     )
     put_history(tmp_path / "keeper", posts(1, 3, topic=topic) + posts(2, 4, topic=topic), topic)
-    line += ["--topic", "garden", "--refuse", str(refuse), "--favour", str(favour)]
+    line += ["--topic", "garden", "--refuse", str(refuse), "--favour", str(favour), "--status", "0"]
     refuse.write_text(author(1))
     favour.write_text("Ada")
     assert "--favour, line 1: one author's id" in await refusal(*line)
@@ -325,7 +326,19 @@ async def test_a_keeper_follows_its_files_of_authors(line, tmp_path):
         with closing(sqlite3.connect(next(tmp_path.glob("keeper/history-*.sqlite2")))) as file:
             return not file.execute("SELECT 1 FROM entries").fetchall()
 
-    async with keeper(*line):
+    def health():
+        with closing(HTTPConnection(started["status_address"], timeout=DEADLINE_S)) as monitor:
+            monitor.request("GET", "/health")
+            answer = monitor.getresponse()
+            return answer.status, list(json.load(answer)["problems"])
+
+    async def is_healthy():
+        return health() == (200, [])
+
+    async with keeper(*line) as started:
         await until(keeps_only_the_favoured, "the first erasure")
-        refuse.write_text(f"{author(1)}\n{author(2)}")
+        refuse.write_text(f"{author(1)}\nthe watch seller\n{author(2)}")
         await until(is_empty, "a refusal that wins over the favour")
+        assert health() == (503, ["refuse"])
+        refuse.write_text(f"{author(1)}\n{author(2)}")
+        await until(is_healthy, "the end of the problem")

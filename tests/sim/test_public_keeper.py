@@ -6,6 +6,7 @@ import pytest
 
 from e2e import groups
 from e2e.kept_files import share
+from kits.named_rows import table
 from kits.public_kit import FOREVER, author, count, posts, put_history
 from kukuri_sidecar.node.peers.authors import MAX_REFUSED
 from kukuri_sidecar.node.topics.traces import Trace
@@ -107,11 +108,46 @@ async def test_the_file_of_refused_authors_applies_without_a_restart(town):
             return len(served.laptop.sidecar.node.history.open[bytes.fromhex(TOPIC)].store)
 
         assert await holds_after(f"{author(1)}\n{author(2)}\n") == 1
-        assert await holds_after(f"{author(3)}\n{author(2)[:-1]}\n") == 1
+        assert await holds_after(f"{author(3)}\n{author(2)[:-1]}\n") == 0
         assert "--refuse, line 2: one author's id" in served.said
-        assert await holds_after(None) == 1
+        assert await holds_after(None) == 0
         assert await holds_after("") == 8
-        assert served.said.count("the refused authors stay as they are") == 2
+        assert served.said.count("no id is dropped until that is mended") == 2
+
+
+def lines(*ones):
+    return b"\n".join(one if isinstance(one, bytes) else author(one).encode() for one in ones)
+
+
+@pytest.mark.parametrize(("option", "listed"), [("refuse", "refused"), ("favour", "favoured")])
+@table(
+    "content, wanted, cause",
+    {
+        "a line that is no id": (lines(b"spammer", 2), [1, 2], "line 1"),
+        "a comment that is not UTF-8": (lines(b"# caf\xe9", 2), [1, 2], "not UTF-8"),
+        "zero bytes, as after a crash": (lines(bytes(9), 2), [1, 2], "not UTF-8"),
+        "one id too many": (lines(*range(2, MAX_REFUSED + 3)), range(1, MAX_REFUSED + 1), "at most"),
+        "no file": (None, [1], "gone"),
+    },
+)
+@in_town
+async def test_an_unusable_file_adds_ids_drops_none_and_is_a_problem(
+    town, option, listed, content, wanted, cause
+):
+    (file := town.new_folder() / "list").write_bytes(lines(1))
+    async with keeper(town, town.new_folder(), topics=[NAME], **{option: file}) as served:
+
+        async def after(content):
+            file.unlink() if content is None else file.write_bytes(content)
+            await sleep(3)
+            ids = getattr(served.laptop.sidecar.node.peers.authors.rules, listed)
+            return {one.hex() for one in ids}, served.authors.problems()
+
+        ids, problems = await after(content)
+        assert (ids, list(problems)) == (set(map(author, wanted)), [option])
+        assert cause in problems[option]
+        assert problems[option] in served.said
+        assert await after(lines(3)) == ({author(3)}, {})
 
 
 def test_a_file_of_authors_is_bounded_and_must_exist(tmp_path):

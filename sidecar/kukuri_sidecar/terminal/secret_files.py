@@ -16,14 +16,16 @@ from kukuri_sidecar.terminal.screen import warn
 from kukuri_sidecar.wire.pasted import clean_id
 
 
-def read_lines(path: str, option: str) -> list[str]:
-    """Return the lines of a file or pipe. Raises UnusableInput."""
+def read_lines(path: str, option: str, *, is_lenient: bool = False) -> list[str]:
+    """Return the lines of a file or pipe. Raises UnusableInput. ``is_lenient`` replaces what is no text."""
     try:
         # Shells do not expand the tilde in --password-file=~/secret.
         with open(os.path.expanduser(path), "rb") as file:
             data = file.read(MAX_CONFIG_BYTES + 1)
         if len(data) > MAX_CONFIG_BYTES:
             raise UnusableInput(f"the file is larger than {MAX_CONFIG_BYTES >> 20} MiB")
+        if is_lenient:
+            data = data.decode(errors="replace").replace("\0", "\ufffd").encode()
         return list(split_lines(BytesIO(data)))
     except OSError as exc:
         raise UnusableInput(f"{option}: {exc.strerror}; give the path of a file") from None
@@ -31,9 +33,10 @@ def read_lines(path: str, option: str) -> list[str]:
         raise UnusableInput(f"{option}: {exc}") from None
 
 
-def read_invitation_lines(path: str, option: str) -> dict[int, str]:
+def read_invitation_lines(path: str, option: str, *, is_lenient: bool = False) -> dict[int, str]:
     """Return the lines by their numbers, without comments and blank lines. Raises UnusableInput."""
-    lines = enumerate((line.partition("#")[0].strip() for line in read_lines(path, option)), 1)
+    whole = read_lines(path, option, is_lenient=is_lenient)
+    lines = enumerate((line.partition("#")[0].strip() for line in whole), 1)
     return {number: line for number, line in lines if line}
 
 

@@ -57,6 +57,7 @@ class Served:
         self._write(lines)
         given, sidecar = GivenTopics(str(self.file), [*map(named, topics)]), self.laptop.sidecar
         self._keeper = Keeper(sidecar.node, overrides, files_bytes, self._say)
+        self.authors = authors
         authors.apply(sidecar.node.peers.authors)
         sidecar.tasks.start_soon(authors.follow, sidecar.node.peers.authors, self._say)
         problems = await self._keeper.start(given.topics, terms, lower)

@@ -93,6 +93,12 @@ class AuthorSource(Protocol):
     async def follow(self, authors: Authors, say: Callable[[str], None]) -> None:
         """Apply each change, until cancelled."""
 
+    def problems(self) -> dict[str, str]:
+        """Return what the operator must mend, by reason."""
+
+    def figures(self) -> Figures:
+        """Return its metrics."""
+
 
 def invited(label: str, pasted: str) -> KeptTopic:
     """Return the topic of an invitation. Raises InvalidConfig unless it is one for a keeper."""
