@@ -1004,7 +1004,7 @@ export interface FollowParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
-  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds. Default: null. */
   since_ms?: number | null;
   /** Only messages that are sorted before this time. Default: null. */
   until_ms?: number | null;
@@ -2914,7 +2914,7 @@ export interface TopicCountParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
-  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds. Default: null. */
   since_ms?: number | null;
   /** Only messages that are sorted before this time. Default: null. */
   until_ms?: number | null;
@@ -3074,7 +3074,7 @@ export interface TopicFollowParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
-  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds. Default: null. */
   since_ms?: number | null;
   /** Only messages that are sorted before this time. Default: null. */
   until_ms?: number | null;
@@ -3164,7 +3164,7 @@ export interface TopicHistoryParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
-  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds. Default: null. */
   since_ms?: number | null;
   /** Only messages that are sorted before this time. Default: null. */
   until_ms?: number | null;

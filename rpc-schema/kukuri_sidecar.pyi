@@ -932,7 +932,7 @@ class FollowParams(_FollowParams, total=False):
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     since_ms: int | None
-    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds."""
     until_ms: int | None
     """Only messages that are sorted before this time."""
     past: bool
@@ -2691,7 +2691,7 @@ class TopicCountParams(_TopicCountParams, total=False):
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     since_ms: int | None
-    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds."""
     until_ms: int | None
     """Only messages that are sorted before this time."""
     topic_id: Required[str]
@@ -2842,7 +2842,7 @@ class TopicFollowParams(_TopicFollowParams, total=False):
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     since_ms: int | None
-    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds."""
     until_ms: int | None
     """Only messages that are sorted before this time."""
     past: bool
@@ -2927,7 +2927,7 @@ class TopicHistoryParams(_TopicHistoryParams, total=False):
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     since_ms: int | None
-    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds."""
     until_ms: int | None
     """Only messages that are sorted before this time."""
     topic_id: Required[str]

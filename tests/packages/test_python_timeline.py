@@ -7,7 +7,7 @@ import time
 
 import anyio
 import pytest
-from kukuri_client import Kukuri, Reaction, TestNetwork, aio
+from kukuri_client import Kukuri, Reaction, RpcError, TestNetwork, aio
 from kukuri_client.rooms.queries import MAX_VALUES
 
 from peers.launcher import with_wrong_clock
@@ -104,6 +104,8 @@ def test_a_post_from_a_fast_clock_has_a_sort_time_which_the_filters_use(options,
         for wrong in (None, time.time(), True, -1):
             with pytest.raises(TypeError, match="since_ms must be a Unix time"):
                 ada.count(since_ms=wrong)
+        with pytest.raises(RpcError, match="since_ms: it looks like seconds"):
+            ada.history(since_ms=int(time.time()))
 
 
 def test_a_fetched_post_from_next_year_notifies_no_newcomer(options, node):

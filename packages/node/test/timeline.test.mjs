@@ -239,6 +239,20 @@ test("in a public room, 51 messages from a fast clock stand where they came", LI
   const since = mount(t, useMessages, ada, { sinceMs: mine.time });
   await eventually(() => texts(since().data), ["mine"]);
   for (const sinceMs of [undefined, new Date(), -1, 0.5, "1"]) await assert.rejects(async () => ada.count({ sinceMs }), /sinceMs must be a Unix time/);
+  for (const name of ["sinceMs", "untilMs"]) {
+    const seconds = { [name]: Math.floor(Date.now() / 1000) };
+    for (const read of [() => ada.count(seconds), () => ada.history(seconds), () => ada.messages(seconds).next()]) await assert.rejects(read, { kind: "invalid_params", message: /looks like seconds/ });
+  }
+});
+
+test("a list opens at an unread message from a clock that was reset to 1970", LIMIT, async (t) => {
+  const node = await open({ ephemeral: true, command: [python, join(REPOSITORY, "tests/peers/wrong_clock.py"), String(2e6 - Math.floor(Date.now() / 1000))] });
+  t.after(() => node.close());
+  const [ada, reset] = await publicPair(t, { history: "forever" }, node);
+  await reset.send({ text: "early" });
+  await eventually(() => ada.count(), 1);
+  const list = mount(t, useMessages, ada, { fromUnread: true });
+  await eventually(() => texts(list().data), ["early"]);
 });
 
 test("a list at its newest end shows a live message behind 51 from a clock that is a little fast", LIMIT, async (t) => {

@@ -10,7 +10,9 @@ from contextlib import closing
 import anyio
 import pytest
 
+from kits.named_rows import table
 from kits.query_room import START_MS, Room, numbers
+from kukuri_sidecar.errors import InvalidParams
 from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
@@ -304,3 +306,28 @@ async def test_a_private_room_is_filtered_by_time(village):
     }
     assert [await room.count(until_ms=one) for one in (0, 2**53 - 1)] == [0, 6]
     assert [await room.count(since_ms=one) for one in (0, 2**53 - 1)] == [6, 0]
+
+
+@pytest.mark.parametrize("name", ["since_ms", "until_ms"])
+@table(
+    "value, is_refused",
+    {
+        "below": (10**9 - 1, False),
+        "the first": (10**9, True),
+        "today in seconds": (1_800_000_000, True),
+        "the last": (10**10, True),
+        "above": (10**10 + 1, False),
+    },
+)
+async def test_seconds_are_refused_as_a_time(village, name, value, is_refused):
+    room = await Room(await village.member(), KEYS).join()
+    room.write({}, author=1)
+    await anyio.sleep(1)
+    if not is_refused:
+        assert await room.count(**{name: value}) == (name == "since_ms")
+        return
+    for method in ("topic.history", "topic.count"):
+        with pytest.raises(InvalidParams, match=f"{name}: .* multiply it by 1000"):
+            await room.call(method, **{name: value})
+    with pytest.raises(InvalidParams, match=name):
+        room.follow(past=True, **{name: value})
