@@ -3347,7 +3347,7 @@ export interface TopicJoinParams {
   password?: string | null;
   /** Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label. Default: null. */
   key_hex?: string | null;
-  /** true: for a topic that the profile does not have, fail with `invalid_params` if `key_hex` is plainly not random, or if `password` has under 15 bytes, is the manual's placeholder, or has outer white space, unusual spaces or invisible characters. false: take any secret, as is needed for a topic that exists already. Default: true. */
+  /** true: for a topic that the profile does not have, fail with `invalid_params` if `key_hex` is plainly not random, or if `password` has under 15 bytes, is the manual's placeholder, or has outer white space, unusual spaces or invisible characters. Also fail if the profile has stored data of a topic of this name with another password, which `topic_id` of the error names. false: take any secret, as is needed for a topic that exists already, or for a second one of a name. Default: true. */
   check_secret?: boolean;
   /** A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned. Default: null. */
   invitation?: string | null;
@@ -3931,7 +3931,7 @@ export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | 
 export interface ErrorDetails {
   parse_error: { offset: number; [other: string]: unknown };
   internal_error: { error_id?: string; [other: string]: unknown };
-  invalid_params: { path: string; reason: string; [other: string]: unknown };
+  invalid_params: { path: string; reason: string; topic_id?: string; [other: string]: unknown };
   method_not_found: { [other: string]: unknown };
   invalid_request: { reason: string; [other: string]: unknown };
   not_initialized: { [other: string]: unknown };

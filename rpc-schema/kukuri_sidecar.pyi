@@ -3104,7 +3104,7 @@ class TopicJoinParams(TypedDict, total=False):
     key_hex: str | None
     """Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label."""
     check_secret: bool
-    """true: for a topic that the profile does not have, fail with `invalid_params` if `key_hex` is plainly not random, or if `password` has under 15 bytes, is the manual's placeholder, or has outer white space, unusual spaces or invisible characters. false: take any secret, as is needed for a topic that exists already."""
+    """true: for a topic that the profile does not have, fail with `invalid_params` if `key_hex` is plainly not random, or if `password` has under 15 bytes, is the manual's placeholder, or has outer white space, unusual spaces or invisible characters. Also fail if the profile has stored data of a topic of this name with another password, which `topic_id` of the error names. false: take any secret, as is needed for a topic that exists already, or for a second one of a name."""
     invitation: str | None
     """A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned."""
     greeting: str | None

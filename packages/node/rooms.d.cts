@@ -61,7 +61,7 @@ export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = an
   password?: string;
   /** Makes the room private with 32 random bytes, as 64 hex digits. */
   key?: string;
-  /** `false` takes a password or key that is easy to guess or hard to type, as is needed for a room that exists already. */
+  /** `false` takes a password or key that is easy to guess or hard to type, as is needed for a room that exists already. It also enters a second room of a name, with another password. */
   checkSecret?: boolean;
   /** Fails with `access_mismatch` unless the room has this access. `"public"` enters a public room although a private one or a group has its name. */
   access?: "public" | "private" | "keeper";

@@ -46,3 +46,12 @@ def test_a_group_does_not_lock_a_lobby_and_a_backup_checks_its_password(client, 
         assert host.do(join, "lobby", password=PASSWORD, invitation_only=False).access == "private"
         assert refusal(host, backup, tmp_path / "b", password="a\xa0b") == ("invalid_params", "password")
         assert host.do(backup, tmp_path / "b", password="a\xa0b", check_secret=False)["size"] > 0
+
+
+def test_a_mistyped_password_gives_no_empty_room(client, tmp_path):
+    with opened(client, ephemeral=False, data_dir=tmp_path / "profile") as host:
+        join = host.node.join
+        diary = host.do(join, "diary", password=PASSWORD, history=True)
+        host.do(diary.send, "kept")
+        assert refusal(host, join, "diary", password=f"{PASSWORD}s") == ("invalid_params", "password")
+        assert host.do(join, "diary", password=f"{PASSWORD}s", check_secret=False).id != diary.id

@@ -6,6 +6,7 @@ from asyncio import sleep
 import pytest
 
 from kits.dates_kit import listed, started
+from kits.named_rows import table
 from kits.room_secrets import KEY_HEX, PASSWORD
 from kukuri_sidecar.errors import AccessMismatch, InvalidParams
 from kukuri_sidecar.rooms.backup.restoring import restore
@@ -95,6 +96,78 @@ async def test_an_unsafe_secret_is_refused_unless_the_check_is_off(town):
         named = derive_topic_id("staff", "blake3")
         key = key_of_password(value, named) if path == "password" else bytes.fromhex(value)
         assert (await join(ada, **secret, check_secret=False))["topic_id"] == TopicKeys(key).topic_id.hex()
+
+
+MISTYPED = PASSWORD + "s"
+
+
+async def write(laptop, room, what):
+    if what == "message":
+        await laptop.say(room, b"kept", if_isolated="queue")
+    elif what == "value":
+        await laptop.call("state.set", topic_id=room, key="plan", value_b64="a2VwdA==")
+
+
+@table(
+    "options, what",
+    {
+        "a message": ({"history": {}}, "message"),
+        "a value": ({"state": {}}, "value"),
+        "remembered": ({"history": {}, "remember": True}, "message"),
+    },
+)
+@in_town
+async def test_a_mistyped_password_is_refused_while_the_room_has_data(town, options, what):
+    ada = await started(town)
+    room = (await join(ada, password=PASSWORD, **options))["topic_id"]
+    await write(ada, room, what)
+
+    async def is_refused():
+        for way in ({"password": MISTYPED}, {"password": "1234"}, {"topic": "Staff", "password": PASSWORD}):
+            error = await refusal(InvalidParams, ada, **way)
+            assert (error.details["path"], error.details["topic_id"]) == ("password", room)
+            assert room in error.message
+            assert "`check_secret: false`" in error.message
+
+    await is_refused()
+    await ada.call("topic.leave", topic_id=room, forget=False)
+    await is_refused()
+    await restart(ada)
+    await is_refused()
+    assert (await join(ada, password=PASSWORD))["topic_id"] == room
+    await ada.call("topic.leave", topic_id=room, discard=True)
+    assert (await join(ada, password=MISTYPED))["topic_id"] != room
+
+
+@table(
+    "first, what",
+    {
+        "it has no data": ({"password": PASSWORD}, None),
+        "it has another name": ({"password": PASSWORD, "topic": "guests"}, "message"),
+        "it has a key": ({"key_hex": KEY_HEX}, "message"),
+        "it is public": ({}, "message"),
+        "it is a group": (None, "message"),
+    },
+)
+@in_town
+async def test_another_room_is_no_reason_to_refuse_a_password(town, first, what):
+    ada = await started(town)
+    joining = ada.call("group.create", name="staff") if first is None else join(ada, history={}, **first)
+    await write(ada, (await joining)["topic_id"], what)
+    for password in (MISTYPED, MISTYPED + "s"):
+        assert (await join(ada, password=password))["created"]
+        await restart(ada)
+
+
+@in_town
+async def test_a_second_room_of_a_name_needs_the_option_once(town):
+    ada, ben = await started(town), await started(town)
+    await write(ada, (await join(ada, password=PASSWORD, history={}))["topic_id"], "message")
+    second = (await join(ada, password=MISTYPED, check_secret=False))["topic_id"]
+    await restart(ada)
+    assert (await join(ada, password=MISTYPED))["topic_id"] == second
+    third = (await join(ben, password=MISTYPED + "s"))["topic_id"]
+    assert (await ada.call("topic.join", **await ben.invite(third)))["topic_id"] == third
 
 
 @in_town

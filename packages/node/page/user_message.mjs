@@ -78,6 +78,7 @@ export function userMessage(error) {
   if (kind === "not_permitted" && details?.needs === "person_key") return "Do this on the device on which you created or joined the group.";
   if (kind === "not_permitted" && BY_RULING[details?.ruling]) return BY_RULING[details.ruling];
   if (kind === "last_copy") return [...new Set(Array.from(details?.reasons ?? [], (reason) => BY_REASON[reason] ?? LAST_COPY))].join(" ") || LAST_COPY;
+  if (kind === "invalid_params" && details?.path === "password" && details.topic_id) return "This is not the password that you have used for this room. Check it and the room's name for a typing mistake.";
   const block = kind === "invalid_params" && /^the recovery secret .*: (check block .*)/.exec(details?.reason)?.[1];
   if (block) return `This is not your secret. Please ${block}.`;
   // A plain Error is most likely the app's own, which is worded for its users.

@@ -35,6 +35,13 @@ for (const place of ["Node", "a page"]) {
     assert.match(await node.join("weak", { password: "1234" }).catch(userMessage), /password cannot be used/);
     assert.equal((await node.join("weak", { password: "1234", checkSecret: false })).access, "private");
 
+    const diary = await node.join("diary", { password: PASSWORD, history: true });
+    await diary.send("kept");
+    const mistyped = await node.join("diary", { password: `${PASSWORD}s` }).catch((error) => error);
+    assert.deepEqual([mistyped.kind, mistyped.details?.topic_id], ["invalid_params", diary.id]);
+    assert.match(userMessage(mistyped), /typing mistake/);
+    assert.notEqual((await node.join("diary", { password: `${PASSWORD}s`, checkSecret: false })).id, diary.id);
+
     const [path, password] = [join(folder, "backup"), "a\u00a0b"];
     await assert.rejects(node.backup(path, { password }), isRefused("password"));
     assert.ok((await node.backup(path, { password, checkSecret: false })).size > 0);

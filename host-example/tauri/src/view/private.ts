@@ -49,7 +49,8 @@ function fields(shell: Shell, own: NonNullable<typeof form>) {
       if (entry.changes.length) shell.say([words.join.as(entry.name), ...entry.changes.map((one) => words.join[one])].join(" "));
     } catch (error) {
       const isUnsafe = error instanceof KukuriError && error.details.path === "password";
-      change({ isBusy: false, refusal: isUnsafe ? words.private.unsafePassword : reasonOf(error) });
+      const why = isUnsafe && error.details.topic_id ? words.private.otherPassword : words.private.unsafePassword;
+      change({ isBusy: false, refusal: isUnsafe ? why : reasonOf(error) });
     }
   };
   // The text fields have no `name`, so no submission can put them into the address.

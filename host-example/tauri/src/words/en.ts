@@ -142,6 +142,7 @@ export const en = {
     submit: { group: "Create", invitation: "Create", password: "Create or join" },
     noName: "Type a name. An invitation goes into “Join a topic”.",
     noPassword: "Type the password.",
+    otherPassword: "You have a topic of this name with another password. Check both for a slip. If you mean another topic, ask for an invitation.",
     unsafePassword: "This password is too easy to guess, or has unusual spaces. Take six random words. If the topic exists, ask for an invitation.",
   },
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Annotated
 
 from msgspec import Meta
+from msgspec.structs import replace
 
 from kukuri_sidecar.node.storage.entries import Entry
 from kukuri_sidecar.node.storage.state_files import HexId
@@ -27,6 +28,7 @@ class Trace(Entry, frozen=True):
     history: HistoryLimits | None = None
     state_bytes: Annotated[int, Meta(ge=1, le=MOST_STATE_BYTES)] | None = None
     joined_at_ms: int | None = None
+    is_by_key: bool = False  # The host has joined it with a key, so it is not known to have a password.
 
 
 class Traces:
@@ -68,9 +70,15 @@ class Traces:
             history or old.history,
             state_bytes or old.state_bytes,
             joined_at_ms or old.joined_at_ms,
+            old.is_by_key,
         )
         if len(self._traces) > MAX_TRACES:
             del self._traces[next(iter(self._traces))]
+
+    def note_secret(self, topic_id: TopicId, *, is_by_key: bool) -> None:
+        """Note whether a private topic was joined with a key or with a password."""
+        if trace := self.of(topic_id):
+            self._traces[trace.topic_id] = replace(trace, is_by_key=is_by_key)
 
     def forget(self, topic_id: TopicId, *, is_private: bool) -> None:
         """Drop the trace of a topic that is left for good."""
@@ -79,14 +87,19 @@ class Traces:
 
     def has_private(self, name: str) -> bool:
         """Return whether a private topic has this name, in any case or width."""
-        hashes = {trace.name_hash for trace in self if trace.name_hash}
-        if not hashes:
-            return False
+        return bool(self.private_named(name))
+
+    def private_named(self, name: str) -> list[Trace]:
+        """Return the private topics of this name, in any case or width, the last joined first."""
+        named = [trace for trace in self if trace.name_hash]
+        if not named:
+            return []
         from kukuri_sidecar.wire.folded_names import (
             fold_name,  # Imported late, as Unicode's tables cost memory.
         )
 
-        return _hash(name) in hashes or _hash(fold_name(name)) in hashes
+        hashes = _hash(name), _hash(fold_name(name))
+        return [trace for trace in reversed(named) if trace.name_hash in hashes]
 
 
 def _hash(name: str) -> str:

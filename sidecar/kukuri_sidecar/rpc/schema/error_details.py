@@ -16,7 +16,7 @@ _KINDS = {"type": "object", "additionalProperties": _TEXT}
 DETAILS: dict[str, dict[str, Json]] = {
     "parse_error": {"offset": _NUMBER},
     "invalid_request": {"reason": _TEXT},
-    "invalid_params": {"path": _TEXT, "reason": _TEXT},
+    "invalid_params": {"path": _TEXT, "reason": _TEXT, "topic_id?": _TEXT},
     "internal_error": {"error_id?": _TEXT},
     "protocol_mismatch": {"supported": {"type": "array", "items": _NUMBER}},
     "invalid_config": {"field?": _TEXT_OR_NULL, "index?": _NUMBER_OR_NULL},
