@@ -2,12 +2,14 @@
 
 export type ErrorKind = "parse_error" | "internal_error" | "invalid_params" | "method_not_found" | "invalid_request" | "not_initialized" | "already_initialized" | "protocol_mismatch" | "cancelled" | "shutting_down" | "invalid_config" | "env_locked" | "profile_in_use" | "identity_corrupt" | "storage_error" | "unknown_subscription" | "outcome_unknown" | "host_identity" | "backup_damaged" | "backup_too_new" | "wrong_password" | "profile_locked" | "profile_too_new" | "invalid_peer" | "no_addresses" | "unknown_peer" | "peer_blocked" | "unsupported_by_peer" | "not_delivered" | "dial_timeout" | "handshake_failed" | "identity_mismatch" | "refused" | "offline" | "udp_blocked" | "relay_unavailable" | "dns_failure" | "address_in_use" | "unknown_topic" | "message_too_large" | "mode_mismatch" | "no_neighbors" | "duplicate_message" | "access_mismatch" | "unknown_message" | "last_copy" | "move_incomplete" | "member_absent" | "no_handler" | "handler_failed" | "request_timeout" | "not_owner" | "not_caught_up" | "not_admitted" | "invitation_expired" | "invitation_used" | "invitation_withdrawn" | "removed" | "not_permitted" | "unknown_member" | "in_doubt" | "join_declined" | "device_key_shared" | "limit_reached" | "rate_limited" | "unknown_blob" | "blob_too_large" | "blob_corrupt" | "source_changed" | "transfer_stalled" | "disk_full" | "file_error" | "file_exists";
 
-/** Params of `account.add`. Give one of the two. */
+/** Params of `account.add`. Give `topic_id` or `endpoint_id`. */
 export interface AccountAddParams {
   /** A `local` or `offered` group. Default: null. */
   topic_id?: string | null;
   /** A `held` device. Default: null. */
   endpoint_id?: string | null;
+  /** true: enter although this device was restored with a key that the group has removed, which lets the old computer in too. false: fail with `device_key_shared`. Default: false. */
+  same_device?: boolean;
 }
 
 /** The result of `account.get` has changed. */
@@ -124,6 +126,8 @@ export interface AccountJoinParams {
   private_messages?: boolean;
   /** A name for this device. With a link, only the link's name counts. Default: null. */
   name?: string | null;
+  /** true: join although this device was restored with a key that a group has removed. That group then still needs `account.add`. false: fail with `device_key_shared`. Default: false. */
+  same_device?: boolean;
 }
 
 /** Params of `account.leave`. */
@@ -1000,7 +1004,7 @@ export interface FollowParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
-  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds. Default: null. */
   since_ms?: number | null;
   /** Only messages that are sorted before this time. Default: null. */
   until_ms?: number | null;
@@ -2910,7 +2914,7 @@ export interface TopicCountParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
-  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds. Default: null. */
   since_ms?: number | null;
   /** Only messages that are sorted before this time. Default: null. */
   until_ms?: number | null;
@@ -3070,7 +3074,7 @@ export interface TopicFollowParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
-  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds. Default: null. */
   since_ms?: number | null;
   /** Only messages that are sorted before this time. Default: null. */
   until_ms?: number | null;
@@ -3160,7 +3164,7 @@ export interface TopicHistoryParams {
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
   unread?: string | boolean | null;
-  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Default: null. */
+  /** Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds. Default: null. */
   since_ms?: number | null;
   /** Only messages that are sorted before this time. Default: null. */
   until_ms?: number | null;
@@ -3343,7 +3347,7 @@ export interface TopicJoinParams {
   password?: string | null;
   /** Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label. Default: null. */
   key_hex?: string | null;
-  /** true: for a topic that the profile does not have, fail with `invalid_params` if `key_hex` is plainly not random, or if `password` has under 15 bytes, is the manual's placeholder, or has outer white space, unusual spaces or invisible characters. false: take any secret, as is needed for a topic that exists already. Default: true. */
+  /** true: for a topic that the profile does not have, fail with `invalid_params` if `key_hex` is plainly not random, or if `password` has under 15 bytes, is the manual's placeholder, or has outer white space, unusual spaces or invisible characters. Also fail if the profile has stored data of a topic of this name with another password, which `topic_id` of the error names. false: take any secret, as is needed for a topic that exists already, or for a second one of a name. Default: true. */
   check_secret?: boolean;
   /** A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned. Default: null. */
   invitation?: string | null;
@@ -3929,7 +3933,7 @@ export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | 
 export interface ErrorDetails {
   parse_error: { offset: number; [other: string]: unknown };
   internal_error: { error_id?: string; [other: string]: unknown };
-  invalid_params: { path: string; reason: string; [other: string]: unknown };
+  invalid_params: { path: string; reason: string; topic_id?: string; [other: string]: unknown };
   method_not_found: { [other: string]: unknown };
   invalid_request: { reason: string; [other: string]: unknown };
   not_initialized: { [other: string]: unknown };

@@ -23,11 +23,13 @@ class EventHeader(TypedDict, total=False):
     """Unix time of the event in milliseconds."""
 
 class AccountAddParams(TypedDict, total=False):
-    """Params of `account.add`. Give one of the two."""
+    """Params of `account.add`. Give `topic_id` or `endpoint_id`."""
     topic_id: str | None
     """A `local` or `offered` group."""
     endpoint_id: str | None
     """A `held` device."""
+    same_device: bool
+    """true: enter although this device was restored with a key that the group has removed, which lets the old computer in too. false: fail with `device_key_shared`."""
 
 class AccountChangedEvent(EventHeader, total=False):
     """The result of `account.get` has changed."""
@@ -133,6 +135,8 @@ class AccountJoinParams(TypedDict, total=False):
     """true: this device hands its earlier private conversations to the other devices."""
     name: str | None
     """A name for this device. With a link, only the link's name counts."""
+    same_device: bool
+    """true: join although this device was restored with a key that a group has removed. That group then still needs `account.add`. false: fail with `device_key_shared`."""
 
 class AccountLeaveParams(TypedDict, total=False):
     """Params of `account.leave`."""
@@ -928,7 +932,7 @@ class FollowParams(_FollowParams, total=False):
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     since_ms: int | None
-    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds."""
     until_ms: int | None
     """Only messages that are sorted before this time."""
     past: bool
@@ -2687,7 +2691,7 @@ class TopicCountParams(_TopicCountParams, total=False):
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     since_ms: int | None
-    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds."""
     until_ms: int | None
     """Only messages that are sorted before this time."""
     topic_id: Required[str]
@@ -2838,7 +2842,7 @@ class TopicFollowParams(_TopicFollowParams, total=False):
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     since_ms: int | None
-    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds."""
     until_ms: int | None
     """Only messages that are sorted before this time."""
     past: bool
@@ -2923,7 +2927,7 @@ class TopicHistoryParams(_TopicHistoryParams, total=False):
     unread: str | bool | None
     """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     since_ms: int | None
-    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`."""
+    """Only messages that are sorted at this Unix time in milliseconds or later. That is their `sort_time_ms`, or else their `author_time_ms`. Values from 10^9 to 10^10 are refused here and in `until_ms`, as they are most likely seconds."""
     until_ms: int | None
     """Only messages that are sorted before this time."""
     topic_id: Required[str]
@@ -3100,7 +3104,7 @@ class TopicJoinParams(TypedDict, total=False):
     key_hex: str | None
     """Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label."""
     check_secret: bool
-    """true: for a topic that the profile does not have, fail with `invalid_params` if `key_hex` is plainly not random, or if `password` has under 15 bytes, is the manual's placeholder, or has outer white space, unusual spaces or invisible characters. false: take any secret, as is needed for a topic that exists already."""
+    """true: for a topic that the profile does not have, fail with `invalid_params` if `key_hex` is plainly not random, or if `password` has under 15 bytes, is the manual's placeholder, or has outer white space, unusual spaces or invisible characters. Also fail if the profile has stored data of a topic of this name with another password, which `topic_id` of the error names. false: take any secret, as is needed for a topic that exists already, or for a second one of a name."""
     invitation: str | None
     """A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned."""
     greeting: str | None

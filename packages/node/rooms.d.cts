@@ -61,7 +61,7 @@ export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = an
   password?: string;
   /** Makes the room private with 32 random bytes, as 64 hex digits. */
   key?: string;
-  /** `false` takes a password or key that is easy to guess or hard to type, as is needed for a room that exists already. */
+  /** `false` takes a password or key that is easy to guess or hard to type, as is needed for a room that exists already. It also enters a second room of a name, with another password. */
   checkSecret?: boolean;
   /** Fails with `access_mismatch` unless the room has this access. `"public"` enters a public room although a private one or a group has its name. */
   access?: "public" | "private" | "keeper";
@@ -875,7 +875,7 @@ export interface Account<Value = any> {
   /** Returns a secret string with which one device or keeper joins the account. */
   link(options?: { role?: "device" | "keeper"; name?: string }): Promise<string>;
   /** Takes a link or the recovery secret. Ask the user first: a stranger's link collects the keys of groups that are joined afterwards. */
-  join(secret: string, options?: { peers?: string[]; privateMessages?: boolean; name?: string }): Promise<void>;
+  join(secret: string, options?: { peers?: string[]; privateMessages?: boolean; name?: string; sameDevice?: boolean }): Promise<void>;
   /** Fetches all that another device holds. That device then calls `finishMove`. */
   fetch(deviceId: string, options?: { onProgress?: (progress: FetchProgress) => void; signal?: AbortSignal }): Promise<Omit<AccountFetchResult, "unreadable"> & { unreadable: UnreadableFile[] }>;
   /**
@@ -889,8 +889,8 @@ export interface Account<Value = any> {
   remove(deviceId: string): Promise<AccountRemoveResult>;
   /** Returns what `remove` would as far as it is known now, and changes nothing. */
   previewRemove(deviceId: string): Promise<AccountRemoveResult>;
-  /** Shares a `local` group with the other devices, or enters an `offered` one. */
-  addRoom(roomId: string): Promise<void>;
+  /** Shares a `local` group with the other devices, or enters an `offered` one. `sameDevice` is that of `node.join`. */
+  addRoom(roomId: string, options?: { sameDevice?: boolean }): Promise<void>;
   /** Stops listing a group that this device is not in. Its key stays, so `addRoom` still enters it. */
   forgetRoom(roomId: string): Promise<void>;
   /** Lets a `held` device get groups again. */
