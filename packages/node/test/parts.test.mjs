@@ -16,7 +16,7 @@ import { filtersOf } from "../queries.mjs";
 import { State } from "../state.mjs";
 
 function stateOf(inTopic) {
-  const checks = { entries: (all) => all, require: async (_, key) => assert.notEqual(key, "refused") };
+  const checks = { entries: (all) => all, refusalOf() {}, require: async (_, key) => assert.notEqual(key, "refused") };
   return new State({ call() {}, id() {}, openTopic() {}, inTopic }, { attach() {}, checks, backlog: new Backlog() });
 }
 
