@@ -15,7 +15,7 @@ from anyio import to_thread
 
 from kits.backup_kit import quiet
 from kukuri_sidecar.rooms.backup import writing
-from kukuri_sidecar.rooms.backup.contents import _spare_copies
+from kukuri_sidecar.rooms.backup.contents import _left_out
 from kukuri_sidecar.rooms.backup.restoring import restore
 from peers.sidecar import Sidecar
 
@@ -32,7 +32,7 @@ _EVERYDAY = (
 async def back_up(host: Sidecar, folder: Path) -> str | None:
     """Return what is wrong, if anything. The profile of a release is backed up from outside, as by cron."""
     path, before = folder.with_suffix(".backup"), _stored(folder)
-    spares = set(_spare_copies(folder))
+    spares = set(_left_out(folder))
     if host.is_ours:
         warnings = (
             await host.call("profile.backup", path=str(path), files=True, overwrite=True, unencrypted=True)
@@ -42,7 +42,7 @@ async def back_up(host: Sidecar, folder: Path) -> str | None:
             writing.back_up, folder, path, None, quiet, files=True, overwrite=True, unencrypted=True
         )
         warnings = (await to_thread.run_sync(work)).warnings
-    spares |= set(_spare_copies(folder))
+    spares |= set(_left_out(folder))
     stayed = before.items() & _stored(folder).items()
     stayed = {one for one in stayed if one[0].partition(".")[0] not in spares}
     with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:

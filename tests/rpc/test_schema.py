@@ -115,6 +115,7 @@ ONLY_IF_ASKED = {
     "TopicLeaveResult": {"notes"},
     "StateGetResult": {"partial"},
     "StateListResult": {"partial"},
+    "TopicSyncResult": {"partial"},
     "TopicCountResult": {"counts"},
     "TopicPublishResult": {"expires_in_ms"},
     "GroupSendPrivateResult": {"expires_in_ms"},
