@@ -74,7 +74,8 @@ async def test_a_forwarded_photo_stays_and_only_adding_it_offers_it_in_the_secon
 @in_town
 async def test_a_mirror_keeps_what_it_has_forwarded(town):
     disk = town.new_folder()
-    async with node(town) as ada, node(town, data_dir=disk) as mirror:
+    no_spares = {"limits": {"spare_bytes": 0}}  # A spare copy would keep the file too.
+    async with node(town) as ada, node(town, config=no_spares, data_dir=disk) as mirror:
         first, second, content = await create(ada), await create(mirror), picture()
         await bring(ada, first, mirror, mirror={})
         files = [await share(ada, first, one) for one in (content, picture())]
@@ -83,6 +84,7 @@ async def test_a_mirror_keeps_what_it_has_forwarded(town):
         await ada.call("blob.clear", topic_id=first)
         await retract(ada, first, *files)
         await on_disk(disk, 1)
+        await anyio.sleep(GRACE_S + 2 * DUE_S)
         assert await fetch(mirror, first, files[0]) == content
 
 
