@@ -662,6 +662,8 @@ export interface Config {
   keeper_copies?: number;
   /** true: send and receive nothing, while everything local goes on working. `node.set_offline` sets this field. Default: false. */
   offline?: boolean;
+  /** true: the node is part of a test network, where the copies of a node without a profile count as sent. `TestNetwork` sets this field. Default: false. */
+  test_network?: boolean;
   /** Use the Mainline DHT to find peers and members of topics. false: no DHT packet is sent. Default: true. */
   enable_dht?: boolean;
   /** Search for peers by DNS. Default: true. */
@@ -3862,7 +3864,7 @@ export interface TopicSyncResult {
   older: boolean;
   /** Number of messages in this node's history. */
   messages: number;
-  /** true unless another device or a keeper is known to hold every stored message and value that this device has written, and every file that it has shared in them. Read marks do not count. */
+  /** true unless another device or a keeper is known to hold every stored message and value that this device has written, every file that it has shared in them, and every change that its host has made to a group. Read marks do not count. */
   unsent: boolean;
   /** Up to 100 such files: those that are being sent, then the newest. */
   unsent_files: Array<UnsentFileInfo>;

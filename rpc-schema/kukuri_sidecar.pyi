@@ -624,6 +624,8 @@ class Config(TypedDict, total=False):
     """How many of `keepers` each enrolled group and the account want. Lowering it removes no keeper. A web page cannot set this."""
     offline: bool
     """true: send and receive nothing, while everything local goes on working. `node.set_offline` sets this field."""
+    test_network: bool
+    """true: the node is part of a test network, where the copies of a node without a profile count as sent. `TestNetwork` sets this field."""
     enable_dht: bool
     """Use the Mainline DHT to find peers and members of topics. false: no DHT packet is sent."""
     enable_dns: bool
@@ -3585,7 +3587,7 @@ class TopicSyncResult(TypedDict, total=False):
     messages: Required[int]
     """Number of messages in this node's history."""
     unsent: Required[bool]
-    """true unless another device or a keeper is known to hold every stored message and value that this device has written, and every file that it has shared in them. Read marks do not count."""
+    """true unless another device or a keeper is known to hold every stored message and value that this device has written, every file that it has shared in them, and every change that its host has made to a group. Read marks do not count."""
     unsent_files: Required[list[UnsentFileInfo]]
     """Up to 100 such files: those that are being sent, then the newest."""
     partial: bool

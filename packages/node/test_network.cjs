@@ -27,6 +27,7 @@ class TestNetwork {
       network.#exited.then((code) => reject(new Error(`the test network ended with code ${code}\n${log}`)));
     });
     network.config = {
+      test_network: true,
       enable_dns: false,
       enable_local: false,
       enable_pkarr: false,

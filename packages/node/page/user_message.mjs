@@ -54,7 +54,7 @@ const BY_RULING = {
 };
 /** What a leave would lose. @type {Record<string, string>} */
 const BY_REASON = {
-  unsent: "Some of what you wrote has not reached anybody else yet, and would be lost.",
+  unsent: "Some changes have not reached anybody else yet, and would be lost.",
   files: "No other holder is confirmed for some files on this device, so they could be lost.",
   last_reader: "No other device can read this group, so its content would be lost.",
   last_admin: "Nobody else could take your place in running this group.",

@@ -37,6 +37,7 @@ class TestNetwork:
             self.close()
             raise SidecarExit(self._process.returncode)
         self.config: Json = {
+            "test_network": True,
             "enable_dns": False,
             "enable_local": False,
             "enable_pkarr": False,

@@ -22,7 +22,7 @@ from kukuri_sidecar.wire.pasted import clean_id
 from kukuri_sidecar.wire.topic_names import tidy_name
 
 LOSSES = {
-    "unsent": "nobody else has all that you wrote (wait until a member is online)",
+    "unsent": "some of the group's content is only on this device (wait until a member is online)",
     "files": "no other holder is confirmed for some files (wait until a member is online)",
     "last_reader": "no other device could read the group (/invite somebody or /link a device first)",
     "last_admin": "the group would lose its last admin or its owner's key (the owner can /export that first)",

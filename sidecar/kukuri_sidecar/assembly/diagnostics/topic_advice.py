@@ -163,6 +163,11 @@ TEXTS = {  # code: (message, remedy)
         "Keep this device's data. Ask their owners to check for a full disk or lower limits, or have another "
         "member come online.",
     ),
+    "no_profile": (
+        "This device's changes stay unsent, as the connected members run without a profile, and lose their "
+        "copies when they end.",
+        "Have a member with a profile or a keeper come online, or give those members a data folder.",
+    ),
     "files_unsent": ("Some shared files are only on this device, as {cause}.", "{remedy}"),
     "unsent": ("{count} of this device's messages cannot leave until a member is connected.", _BY_ITSELF),
     "sending": (

@@ -91,6 +91,13 @@ def data_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
                 yield finding("not_saved", peers, what=_NOUNS[copy.SETTING])
 
 
+def without_profile(node: NodeView, topic: Topic) -> list[EndpointId]:
+    """Return the neighbours whose copies do not count, unless one whose copy does has a history or state."""
+    if any(copy.exchange.holders() for copy in copies_of(topic)):
+        return []
+    return [peer for peer in topic.join.neighbors if not node.peers.is_holder(peer)]
+
+
 def signal_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
     """Yield why listeners miss the signals of the last minute."""
     if (part := node.signals.find(topic)) is None:

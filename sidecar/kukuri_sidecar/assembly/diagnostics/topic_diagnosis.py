@@ -26,6 +26,7 @@ from kukuri_sidecar.assembly.diagnostics.topic_data import (
     is_overdue,
     signal_findings,
     version_findings,
+    without_profile,
 )
 from kukuri_sidecar.assembly.diagnostics.topic_keepers import KeeperCheck
 from kukuri_sidecar.assembly.diagnostics.topic_meeting import meeting_findings, of_advice
@@ -84,6 +85,7 @@ class TopicDiagnosis:
         context = node.context
         self.of_enrolment: list[Finding] = []
         self.of_files: list[Finding] = []
+        self.is_unsent = False
         self.awaited: list[EndpointId] = []  # The account's device that asks for approval in our place.
         self.split_from: list[EndpointId] = []  # The account's devices that are another person here.
         self.group: Group | None = None
@@ -162,6 +164,8 @@ class TopicDiagnosis:
         ]:
             yield finding("mtu_too_small", narrow)
         yield from data_findings(node, topic)
+        if self.is_unsent and (ephemeral := without_profile(node, topic)):
+            yield finding("no_profile", ephemeral)
         found = Found(look(self._around, self._insight))
         for check in (checks.identity_unique, checks.messages, checks.clock_skew):
             if advice_id := check(found).advice_id:

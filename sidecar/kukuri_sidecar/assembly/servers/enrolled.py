@@ -390,7 +390,7 @@ class Enrolled:
         while self.rows.get(row.group_id) is row:
             with _logged():
                 if membership and membership.group.is_in:
-                    await membership.commit()
+                    await membership.commit(is_chore=True)
                     await self._call(self._register.enrol, dataclasses.replace(row, state="kept"))
                     self._allowances.count(row, -1)
                     row.state = "kept"

@@ -178,7 +178,10 @@ class StateExchange(HistoryExchange):
         yield from super().poll(now, wall_ms, may_fetch=may_fetch, may_serve=may_serve)
 
     def _is_own(self, row: Row) -> bool:
-        return read_envelope(row.content)[0].author in self.own_devices
+        return self._author_of(row) in self.own_devices
+
+    def _author_of(self, row: Row) -> bytes:
+        return read_envelope(row.content)[0].author
 
     def _new_pull(self, wall_ms: int) -> Pull:
         return _StatePull(self.store, self.access, self.rng, last_stamp(wall_ms), self.largest_bytes)

@@ -130,7 +130,7 @@ class NodeDriver:
                 await _save(topic)
         for one in list(self._service.open.values()):
             if not (one.is_log_saved or one.topic.is_left):
-                await one.commit()
+                await one.commit(is_chore=True)
             one.conversations.update()  # A key may have been lent, or a device released.
         for room, link in plan.promises:
             if membership := self.find(room):

@@ -240,7 +240,7 @@ class Applicant:
             seed = random_bytes(group.rng)
         elif not was_in and self._may_add(membership, keeper, lost) and (invite := self._inviter(membership)):
             _, seed = invite(group.wall_ms() + int(1000 * ATTEMPT_S))
-            await membership.commit()
+            await membership.commit(is_chore=True)
         else:
             return "no"
         offer, wait_s = Request(Step.OFFER, topic.topic_id, group.keys.secret[ID_BYTES:], seed), FIRST_CHECK_S

@@ -27,6 +27,7 @@ from kukuri_sidecar.node.storage.writer import Writer
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Entry, Log
+from kukuri_sidecar.proto.group.receipts import NOBODY, Receipts
 from kukuri_sidecar.rooms.groups.invitations import Sightings
 from kukuri_sidecar.rooms.groups.log_file import NOTE, RECEIPT, SEEN, SWEPT, LogFile
 from kukuri_sidecar.wire.group_log import encode_record
@@ -47,22 +48,33 @@ class LogSaver:
         self._sightings = sightings
         self._paused_until, self._is_released = -inf, False
         self._write_ended = Bell()
+        # The host's latest change, and the latest of which the disk knows that it awaits a receipt.
+        self._change: Entry | None = None
+        self._saved_change: Entry | None = None
 
     @property
     def has_all(self) -> bool:
         """Whether the disk has all records."""
         return self.saved == len(self._log.entries)
 
-    def save(self, now: float) -> None:
-        """Begin to write the new records, if the saver is idle."""
-        entries = self._log.entries
+    def resume(self, host_change: Entry | None) -> None:
+        """Take the host's latest change that the file has."""
+        self._change = self._saved_change = host_change
+
+    def save(self, now: float, host_change: Entry | None = None) -> None:
+        """If the saver is idle, begin to write the new records, and which of them awaits a receipt."""
+        entries, self._change = self._log.entries, host_change
+        is_due = not self.has_all or host_change is not self._saved_change
         if self._file is None:
             self._sightings.note(entries[self.saved :])
             self.saved = len(entries)
-        elif not (self.has_all or self.is_saving or self._is_released) and now >= self._paused_until:
+        elif is_due and not (self.is_saving or self._is_released) and now >= self._paused_until:
             fresh, self.is_saving = [encode_record(entry.record) for entry in entries[self.saved :]], True
             fresh += self._sightings.note(entries[self.saved :])
-            self._writer.submit(partial(self._file.append, fresh), partial(self._appended, len(entries)))
+            if host_change and host_change is not self._saved_change:
+                fresh.append(RECEIPT + NOBODY + host_change.id)
+            appended = partial(self._appended, len(entries), host_change)
+            self._writer.submit(partial(self._file.append, fresh), appended)
 
     def end_pause(self) -> None:
         """Let the next ``save`` try a failing disk again."""
@@ -71,7 +83,7 @@ class LogSaver:
     async def wait(self, *, may_cancel: bool) -> None:
         """Wait until the records that there are now are on the disk, or that has failed."""
         size = len(self._log.entries)
-        while self.is_saving and self.saved < size:
+        while self.is_saving and (self.saved < size or self._change is not self._saved_change):
             await (self._write_ended.next() if may_cancel else self._writer.drained())
 
     def save_receipts(self, receipts: Sequence[tuple[bytes, Entry]]) -> None:
@@ -91,7 +103,7 @@ class LogSaver:
         """Write nothing further."""
         self._is_released = True
 
-    def _appended(self, size: int, trouble: Trouble | Exception | None) -> None:
+    def _appended(self, size: int, change: Entry | None, trouble: Trouble | Exception | None) -> None:
         if isinstance(trouble, Exception):
             raise trouble
         self.is_saving, self.trouble = False, trouble
@@ -99,7 +111,7 @@ class LogSaver:
         if trouble:
             self._paused_until = anyio.current_time() + PAUSE_S
         else:
-            self.saved = size
+            self.saved, self._saved_change = size, change
         if not self._is_released:
             self._ended()
 
@@ -107,9 +119,13 @@ class LogSaver:
 class SavedAccess(GroupAccess):
     """Nobody can read what is sealed under an epoch that is not on our disk, as that is not sent."""
 
-    def __init__(self, group: Group, saver: LogSaver) -> None:
+    def __init__(self, group: Group, saver: LogSaver, receipts: Receipts) -> None:
         super().__init__(group)
-        self._saver = saver
+        self._saver, self._receipts = saver, receipts
+
+    def awaits_receipt(self) -> bool:
+        """Return whether the host has made a change that nobody else is known to hold."""
+        return self._receipts.awaits_one()
 
     def awaits_disk(self) -> bool:
         """Return whether the epoch to write under is on its way to the disk."""

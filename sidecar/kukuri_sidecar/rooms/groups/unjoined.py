@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.receipts import Receipts
 from kukuri_sidecar.rooms.groups.conversations import Conversations
 from kukuri_sidecar.rooms.groups.log_file import LogFile
 from kukuri_sidecar.rooms.groups.log_saver import read_log
@@ -21,6 +22,7 @@ class Unjoined(Struct):
 
     group: Group
     conversations: Conversations
+    has_last_copy: bool  # See ``Membership``.
     has_said_farewell: bool = False
 
 
@@ -34,9 +36,11 @@ async def read_unjoined(service: Groups, topic_id: TopicId, saved: TopicKeys | N
     group = Group(keys, context.secret, context.rng, context.wall_ms)
     group.keyring.former = service.former_keys
     file = LogFile(disk.profile, log_name(topic_id), repairs=False)
-    notes = (await disk.writer.call(read_log, group, file, ())).notes
+    extras = await disk.writer.call(read_log, group, file, ())
     if not group.log.entries:
         return None
     conversations = Conversations(None, group, GroupAccess(group), service.topics, None, disk.writer)
-    conversations.notes = notes
-    return Unjoined(group, conversations)
+    conversations.notes = extras.notes
+    receipts = Receipts(group)
+    receipts.load(extras.receipts)
+    return Unjoined(group, conversations, receipts.awaits_one() and len(group.roster.active) > 1)

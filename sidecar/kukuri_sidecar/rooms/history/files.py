@@ -19,6 +19,7 @@ DECLINED = b"declined/"  # A refused author of whom a public history lacks entri
 REFUSED = b"refused"  # When an entry was last dropped. Writing this shows whether the disk still fails.
 SENT = b"sent"  # The arrival number up to which other devices hold all entries of ours.
 HOLDERS = b"holders"  # The members that have shown the latest of those.
+ORPHANS = b"orphans"  # The same two for the entries of devices that have left.
 MARK, UNSENT = b"mark/", b"unsent/"  # A read mark, and the note that our other devices lack it.
 
 

@@ -19,6 +19,7 @@ from kukuri_sidecar.rooms.groups.service import Groups
 from kukuri_sidecar.rooms.groups.unjoined import Unjoined, read_unjoined
 from kukuri_sidecar.rooms.history import files, ledger
 from kukuri_sidecar.rooms.history.store import HistoryStore
+from kukuri_sidecar.rooms.replication import orphans
 from kukuri_sidecar.rooms.replication.holders import Holders
 from kukuri_sidecar.rooms.replication.unsent import STEP_ROWS, OwnRows
 from kukuri_sidecar.rooms.room_files.unjoined import Stores
@@ -57,16 +58,26 @@ async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: Topi
         state_file + DAMAGED_SUFFIX,
     ]
     has_unsent = has_content = any(_exists(profile, name) for name in unimported)
+    has_unsent |= bool(unjoined and unjoined.has_last_copy)
 
-    async def look(store: HistoryStore | StateStore, read: Callable[[int, int], OwnRows]) -> None:
-        nonlocal has_unsent, has_content
-        sent, saved = store.saved_sent()
-        holders = Holders.decode(saved, sent)
+    async def lacks(last: int, read: Callable[[int, int], OwnRows], sent: int, saved: bytes) -> bool:
+        holders, rows = Holders.decode(saved, sent), list[tuple[int, bytes]]()
         after = holders.after if holders.has_lost_one(access) else sent
-        while after < store.last and not has_unsent:
+        while after < last and not rows:
             rows, after = read(after, STEP_ROWS)
-            has_unsent = bool(rows)
             await anyio.lowlevel.checkpoint()
+        return bool(rows)
+
+    async def look(
+        store: HistoryStore | StateStore,
+        read_own: Callable[[int, int], OwnRows],
+        read_by: Callable[[frozenset[bytes], int, int], OwnRows],
+    ) -> None:
+        nonlocal has_unsent, has_content
+        saved = orphans.Saved.decode(store.saved_orphans())
+        has_unsent = has_unsent or await lacks(store.last, read_own, *store.saved_sent())
+        if not has_unsent and (authors := orphans.authors_of(access, saved.leavers)):
+            has_unsent = await lacks(store.last, partial(read_by, authors), *saved.proof_for(authors))
         has_unsent |= not store.is_readable
         has_content |= store.size_bytes > 0 or not store.is_readable
 
@@ -76,7 +87,7 @@ async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: Topi
         history = HistoryStore(Database(writer, history_file, ledger.SCHEMA), limits, context.wall_ms)
         try:
             history.load()
-            await look(history, partial(history.written_by, devices))
+            await look(history, partial(history.written_by, devices), history.rows_by)
             stores = stores._replace(last_message=history.last, floor=history.floor(Kind.MESSAGE))
         finally:
             await _close(history.database)
@@ -85,7 +96,8 @@ async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: Topi
         try:
             state.load()
             # Only a group has read marks there, and only its keys tell them from values.
-            await look(state, partial(state.written_by, (*devices, *state.writers), with_hidden=not unjoined))
+            read_by = partial(state.written_by, with_hidden=not unjoined)
+            await look(state, partial(read_by, (*devices, *state.writers)), read_by)
             stores = stores._replace(last_write=state.last)
         finally:
             await _close(state.database)

@@ -12,7 +12,7 @@ from kukuri_sidecar.notes import Note
 from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s, poll_pause_s
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.proto.history.exchange import HistoryExchange
+    from kukuri_sidecar.proto.history.exchange import HistoryExchange, Spared
 
 PREVIEW_S = 2.0  # Ours: a user waits for the dialog that shows the note.
 STALLED_S = 5.0  # The wait ends if no neighbour takes anything for this long.
@@ -20,16 +20,17 @@ CONNECT_S = 5.0  # A topic may take this long after a join to get its first neig
 POLL_S, STALLED_POLL_S = 0.005, 0.05
 UNCONFIRMED = Note(
     "writes_unconfirmed",
-    "no member has confirmed receiving everything that this device wrote, so some may be lost",
+    "no member has confirmed receiving everything that this device wrote, or has from devices that have "
+    "left, so some may be lost",
 )
 
 
 async def hand_over(
-    topic: Topic, exchange: HistoryExchange, wake: Callable[[], None], spared: range = range(0)
+    topic: Topic, exchange: HistoryExchange, wake: Callable[[], None], spared: Spared
 ) -> bool:
     """Return whether a neighbour has shown all our entries of one store. ``wake`` has ``exchange`` polled.
 
-    The entries whose arrival numbers are in ``spared`` need not be shown.
+    The entries of authors who have left count as ours. Those that are ``spared`` need not be shown.
     """
     began_at = anyio.current_time()
     if not exchange.begin_handover(spared):

@@ -1,4 +1,4 @@
-"""Lets devices that leave a topic at the same moment notice each other (docs/wire/history.md)."""
+"""Tells the neighbours of a leave, and notices theirs (docs/wire/history.md)."""
 
 from __future__ import annotations
 
@@ -20,6 +20,11 @@ from kukuri_sidecar.wire.reconcile import Outline, Survey
 def says_leaving(message: HistoryMessage) -> bool:
     """Return whether this is a leaver's answer: no store is empty and has older entries."""
     return isinstance(message, Outline) and message.has_older and not message.size_bytes
+
+
+def asks_as_leaver(message: HistoryMessage) -> bool:
+    """Return whether this is a question that only a leave asks."""
+    return isinstance(message, Survey) and Asker.LEAVE.owns(message.number)
 
 
 class Leavers:

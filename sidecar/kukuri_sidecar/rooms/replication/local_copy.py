@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from contextlib import contextmanager
 
 import anyio
@@ -14,12 +14,15 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.exchange import HistoryExchange, HistoryMessage, Synced
 from kukuri_sidecar.proto.patience import poll_pause_s
 from kukuri_sidecar.rooms.replication.catch_up import CatchUp
+from kukuri_sidecar.rooms.replication.leavers import Leavers, asks_as_leaver
+from kukuri_sidecar.rooms.replication.orphans import Orphans
 from kukuri_sidecar.rooms.replication.saver import Saver
 from kukuri_sidecar.rooms.replication.sql_store import SqlStore
 from kukuri_sidecar.rooms.replication.stream import HistorySender, TopicLines
 from kukuri_sidecar.rooms.replication.unsent import OwnRows, Unsent
 from kukuri_sidecar.wire.capabilities import Capability
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.reconcile import Outline, Survey, encode_reconcile
 
 POLL_S, STALLED_POLL_S = 0.002, 0.25  # A frame that is blocked is tried again at a growing interval.
 BACKLOG_BYTES = 512 << 10  # Pages wait in their inbox while this much waits for the storage thread.
@@ -32,6 +35,8 @@ class LocalCopy(ABC):
     exchange: HistoryExchange
     catch_up: CatchUp
     unsent: Unsent
+    orphans: Orphans
+    leavers: Leavers
 
     def __init__(
         self, topic: Topic, store: SqlStore, saver: Saver | None, sender: HistorySender, disk: Disk
@@ -43,6 +48,33 @@ class LocalCopy(ABC):
         self._lock = anyio.Lock()
         self._sent_at = anyio.current_time()
         store.database.on_failure = self.changed
+
+    def _begin_proofs(self, stream: TopicId) -> None:
+        """Call it once there is an exchange, with the header of its stream."""
+
+        def ask(peer: EndpointId, message: Survey | Outline) -> None:
+            self._sender.send(peer, encode_reconcile(message), stream)
+
+        self.exchange.is_holder = self._sender.is_holder
+        self.leavers = Leavers(self.topic, self.exchange, ask)
+        self.unsent = Unsent(self, *self.store.saved_sent(), ask)
+        self.orphans = Orphans(self, self.store.saved_orphans(), ask)
+
+    @property
+    def proofs(self) -> tuple[Unsent, Orphans]:
+        """What finds out whether others hold the entries that a leave must not lose."""
+        return self.unsent, self.orphans
+
+    async def lacking(self) -> list[Unsent]:
+        """Return those of ``proofs`` that have an entry which may be nowhere else."""
+        return [one for one in self.proofs if await one.exists()]
+
+    def take_proof(self, peer: EndpointId, message: HistoryMessage) -> bool:
+        """Return whether a frame belongs to a proof or a leave, and so not to the exchange."""
+        if self.topic.keys and asks_as_leaver(message) and peer in self.exchange.partners:
+            for one in self.proofs:
+                one.heard_leaving(peer)
+        return any([*(one.take(peer, message) for one in self.proofs), self.leavers.take(peer, message)])
 
     @property
     def is_whole(self) -> bool:
@@ -63,6 +95,10 @@ class LocalCopy(ABC):
     def own_rows(self, after: int, limit: int) -> OwnRows:
         """Look for what this device has written, except read marks, among the next entries by arrival."""
 
+    @abstractmethod
+    def rows_by(self, authors: Container[bytes], after: int, limit: int) -> OwnRows:
+        """Do the same for other devices."""
+
     def mark_shown(self, peer: EndpointId, positions: set[bytes]) -> Iterable[float]:
         """Note that a neighbour holds these entries, as far as we still have them. Yield any pauses."""
         return ()
@@ -70,6 +106,10 @@ class LocalCopy(ABC):
     @abstractmethod
     def save_sent(self, arrival: int, holders: bytes) -> None:
         """Remember that our entries up to this arrival number are elsewhere, and with whom."""
+
+    @abstractmethod
+    def save_orphans(self, saved: bytes) -> None:
+        """Remember what ``Orphans`` knows."""
 
     @abstractmethod
     def receive(self, peer: EndpointId, message: HistoryMessage) -> None:
@@ -89,7 +129,8 @@ class LocalCopy(ABC):
         """Start or restart the exchange with a neighbour."""
         self.exchange.neighbor_up(peer, anyio.current_time())
         self.catch_up.synced = None
-        self.unsent.look_anew()
+        for one in self.proofs:
+            one.look_anew()
         self.wake()
 
     def neighbor_down(self, peer: EndpointId) -> None:
@@ -117,7 +158,8 @@ class LocalCopy(ABC):
 
     def changed(self) -> None:
         """Have the file flushed within a second."""
-        self.unsent.look()
+        for one in self.proofs:
+            one.look()
         self.unsent.news.ring()
         self._disk.on_change()
         self._disk.on_change_in(self.topic.topic_id)
@@ -137,7 +179,8 @@ class LocalCopy(ABC):
             imports, was_ready = saver.imports, self.is_whole and self.store.is_writable
             await saver.save(keeps_log=keeps_log)
         if saver.imports != imports:
-            self.unsent.forget()
+            for one in self.proofs:
+                one.forget()
         if saver.imports != imports or (not was_ready and self.is_whole and self.store.is_writable):
             self._recovered(has_imported=saver.imports != imports)
         elif not was_ready:
@@ -148,10 +191,11 @@ class LocalCopy(ABC):
     async def close(self) -> None:
         """Stop the timers and close the file. What has not been handed to the storage thread is dropped."""
         self.is_closed = True
-        for key in (self, self.store, self.unsent):
+        for key in (self, self.store, *self.proofs):
             self._context.timer_queue.cancel(key)
         self.catch_up.release()
-        self.unsent.close()
+        for one in self.proofs:
+            one.close()
         async with self._lock:
             await self.store.database.writer.drained()
             self.store.is_readable = False  # A late call must not open the file again.

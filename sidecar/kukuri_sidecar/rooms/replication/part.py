@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -28,6 +28,11 @@ _COPIES: tuple[Handle[LocalCopy], ...] = Handle(Place.HISTORY), Handle(Place.STA
 def copies_of(topic: Topic | None) -> list[LocalCopy]:
     """Return a topic's history and state, as far as it has them."""
     return [copy for of in _COPIES if (copy := of(topic))]
+
+
+async def has_unsent(copies: Sequence[LocalCopy]) -> bool:
+    """Return whether an entry or a change to a group that this device has written may be nowhere else."""
+    return any([await one.unsent.exists() or one.topic.access.awaits_receipt() for one in copies])
 
 
 class Owner(Protocol):
@@ -96,7 +101,8 @@ class CopyPart(Part):
         """Follow who has gone from a group."""
         if self._copy:
             self._copy.access_changed()
-            self._copy.unsent.access_changed()
+            for one in self._copy.proofs:
+                one.access_changed()
 
     def refused_changed(self) -> None:
         """Follow whom the user refuses."""
@@ -113,19 +119,22 @@ class CopyPart(Part):
             await self._service.send_pending(self.topic.topic_id, is_last=True)
 
     async def hand_over(self) -> bool:
-        """Wait for a neighbour to hold what we have written."""
+        """Wait for a neighbour to hold what we, and the devices that have left, have written."""
+        from kukuri_sidecar.proto.history.exchange import Spared
+
         if (copy := self._copy) is None:
             return True
         await copy.settle()
-        if await hand_over(self.topic, copy.exchange, copy.wake):
+        copy.orphans.access_changed()
+        if await hand_over(self.topic, copy.exchange, copy.wake, Spared()):
             return copy.is_whole
-        if await copy.unsent.exists():
+        if await copy.lacking():
             return False
         if not self._can_compare(copy):
             return True
         # The neighbours may be full, which loses nothing that an absent member holds.
-        held = copy.unsent.with_members()
-        return bool(held) and await hand_over(self.topic, copy.exchange, copy.wake, held) and copy.is_whole
+        held = Spared(copy.unsent.with_members(), copy.orphans.with_members())
+        return any(held) and await hand_over(self.topic, copy.exchange, copy.wake, held) and copy.is_whole
 
     def _can_compare(self, copy: LocalCopy) -> bool:
         now, is_in = anyio.current_time(), self.topic.is_open and self.topic.access.is_admitted
@@ -137,13 +146,19 @@ class CopyPart(Part):
             return True
         with anyio.move_on_after(PREVIEW_S):
             while copy.is_whole:
-                if not await copy.unsent.exists():
+                if not (lacking := await copy.lacking()):
                     return True
                 if not self._can_compare(copy):
                     return False
-                copy.unsent.hurry()
+                for one in lacking:
+                    one.hurry()
                 await anyio.sleep(POLL_S)
         return False
+
+    async def departing(self) -> None:
+        """Tell the neighbours of a private room, which has no log to say who has left."""
+        if self._copy and self.topic.keys and not self.topic.access.has_persons:
+            await self._copy.leavers.ask()
 
     def close(self) -> None:
         """End the exchanges. The copy of a paused topic stays open."""

@@ -218,7 +218,7 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
     def _handle_frame(self, peer: EndpointId, body: bytes) -> None:
         try:
             message = self._decode(body)
-            if message and (copy := self.open.get(message.topic_id)) and not copy.unsent.take(peer, message):
+            if message and (copy := self.open.get(message.topic_id)) and not copy.take_proof(peer, message):
                 if copy.is_standing_still and is_page(body):
                     return
                 copy.receive(peer, message)

@@ -41,6 +41,14 @@ class SqlStore(ABC):
     async def salvage(self, rows: Sequence[Values]) -> bool:
         """Commit the intact ones among these rows of another file; return False if the disk has failed."""
 
+    @abstractmethod
+    def saved_sent(self) -> tuple[int, bytes]:
+        """Return the arrival number up to which our entries are elsewhere, and their encoded holders."""
+
+    @abstractmethod
+    def saved_orphans(self) -> bytes:
+        """Return what ``Orphans`` has saved."""
+
     async def settle(self) -> bool:
         """Wait until what the store has been given is committed; return False if the disk has failed."""
         await self.database.writer.drained()

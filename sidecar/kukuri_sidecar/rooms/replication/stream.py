@@ -18,7 +18,7 @@ from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.history.limits import ANSWER_BYTES
 from kukuri_sidecar.rooms.replication.window import SHARED_GETS, GetWindow
-from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body
+from kukuri_sidecar.wire.capabilities import Capability, control_body
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 # The header of the history stream has this value in place of a topic id.
@@ -65,7 +65,7 @@ class HistorySender:
     """Writes offers, questions and answers to peers."""
 
     def __init__(self, context: NodeContext, peers: PeerPool) -> None:
-        self.links = peers.links
+        self.links, self.is_holder = peers.links, peers.is_holder
         self.queues: dict[EndpointId, dict[TopicLines, None]] = {}  # The topics that want to fetch.
         self.streams: list[TopicId | None] = []  # The headers of the history and the state.
         self._wide: WeakSet[Link] = WeakSet()
@@ -115,7 +115,7 @@ class HistorySender:
     def offer(self, peer: EndpointId, topic_id: TopicId, what: Capability = _HISTORY) -> None:
         """Tell the peer ``what`` we store of the topic. Rust iroh nodes are not told."""
         if self._context.config.gossip.announce_capabilities and self._peers.is_sidecar(peer):
-            self._write(peer, topic_id, control_body(OURS | what))
+            self._write(peer, topic_id, control_body(self._context.capabilities | what))
 
     def send(self, peer: EndpointId, body: bytes, stream: TopicId = HISTORY_STREAM) -> None:
         """Send a frame to a peer that has made an offer or asked."""

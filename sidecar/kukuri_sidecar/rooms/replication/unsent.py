@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Container, Generator, Iterable, Iterator
 from math import inf
 from typing import Protocol
 
@@ -14,7 +14,7 @@ from kukuri_sidecar.proto.history.askers import Asker
 from kukuri_sidecar.proto.history.exchange import REFRESH_S, REPEAT_S, HistoryExchange, HistoryMessage
 from kukuri_sidecar.proto.history.handover import LOOK_AGAIN_S, Handover, Lack
 from kukuri_sidecar.rooms.replication.holders import Holders
-from kukuri_sidecar.rooms.replication.leavers import Leavers, says_leaving
+from kukuri_sidecar.rooms.replication.leavers import says_leaving
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import Outline, Survey
 
@@ -45,8 +45,10 @@ class Copy(Protocol):
     @property
     def is_writing(self) -> bool: ...  # noqa: D102
     def own_rows(self, after: int, limit: int) -> OwnRows: ...  # noqa: D102
+    def rows_by(self, authors: Container[bytes], after: int, limit: int) -> OwnRows: ...  # noqa: D102
     def mark_shown(self, peer: EndpointId, positions: set[bytes]) -> Iterable[float]: ...  # noqa: D102
     def save_sent(self, arrival: int, holders: bytes) -> None: ...  # noqa: D102
+    def save_orphans(self, saved: bytes) -> None: ...  # noqa: D102
     def wake(self) -> None: ...  # noqa: D102
 
 
@@ -60,6 +62,8 @@ class Watcher(Protocol):
 class Unsent:
     """Compares in the background, as the neighbours may be gone by the time that the host asks."""
 
+    ASKER = Asker.UNSENT
+
     def __init__(
         self, copy: Copy, sent: int, holders: bytes, ask: Callable[[EndpointId, Survey | Outline], None]
     ) -> None:
@@ -69,7 +73,6 @@ class Unsent:
         """
         self._copy, self._context, self.ask = copy, copy.topic.context, ask
         self.watcher: Watcher | None = None
-        self.leavers = Leavers(copy.topic, copy.exchange, ask)
         self.news = Bell()  # It rings when ``exists`` may have changed, or a new ``hurry`` would help.
         self._sent, self._read_rows = sent, 0
         self._holders = Holders.decode(holders, sent)
@@ -106,6 +109,15 @@ class Unsent:
             self.forget()
             self.look_anew()
 
+    def heard_leaving(self, peer: EndpointId) -> None:
+        """Stop counting on a neighbour. If it stays after all, it shows the entries again."""
+        if self._handovers.pop(peer, None):
+            self._book(NEXT_PEER_S)
+        if self._copy.topic.is_keeper(peer):
+            self.keeper_removed()
+        elif peer in self._holders.ids:
+            self._doubt_holders()
+
     def has_passed(self, arrival: int) -> bool:
         """Return whether our entry with this arrival number is known to be elsewhere."""
         return arrival <= self._sent
@@ -117,8 +129,8 @@ class Unsent:
     async def can_be_sent(self) -> bool:
         """Return whether something is unsent, and a neighbour is there that could show it."""
         copy = self._copy
-        has_taker = any(one.has_history for one in copy.exchange.partners.values())
-        return has_taker and copy.is_whole and await self.exists()
+        can_compare = bool(copy.exchange.holders()) and copy.is_whole
+        return can_compare and (copy.topic.access.awaits_receipt() or await self.exists())
 
     def lacks(self) -> dict[EndpointId, Lack]:
         """Return what each neighbour in the comparison has answered, if all of them lack an entry."""
@@ -143,7 +155,8 @@ class Unsent:
         """Ask again, as there is a new neighbour."""
         self._began_at = anyio.current_time()
         self.look()
-        self._book(NEXT_PEER_S)
+        if self._steps:
+            self._book(NEXT_PEER_S)
         self.news.ring()
 
     def hurry(self) -> None:
@@ -160,7 +173,7 @@ class Unsent:
         """Return whether a frame is the answer to a question of ours."""
         if says_leaving(message) and peer in self._holders.ids:
             self._doubt_holders()
-        if self.leavers.take(peer, message) or (self.watcher and self.watcher.take(peer, message)):
+        if self.watcher and self.watcher.take(peer, message):
             return True
         handover, now = self._handovers.get(peer), anyio.current_time()
         if handover and isinstance(message, Outline) and handover.on_outline(message, now):
@@ -176,7 +189,7 @@ class Unsent:
         """Begin anew, as a repair has added rows under any numbers."""
         self._sent, self._steps, self._handovers = 0, None, {}
         self._holders = Holders()
-        self._copy.save_sent(0, b"")
+        self._save()
 
     def close(self) -> None:
         """End the comparison, and wake whoever waits for it."""
@@ -186,15 +199,27 @@ class Unsent:
     def _doubt_holders(self) -> None:
         self._sent, self._steps, self._handovers = self._holders.after, None, {}
         self._holders = Holders(self._sent)
-        self._copy.save_sent(self._sent, self._holders.encode(self._sent))
+        self._save()
         self.look_anew()
+
+    def _rows(self, after: int, limit: int) -> OwnRows:
+        return self._copy.own_rows(after, limit)
+
+    def _shown(self, peer: EndpointId, positions: set[bytes]) -> Iterable[float]:
+        return self._copy.mark_shown(peer, positions)
+
+    def _caught_up(self) -> None:
+        """Handle the end of a comparison that has reached the last entry."""
+
+    def _save(self) -> None:
+        self._copy.save_sent(self._sent, self._holders.encode(self._sent))
 
     def _is_eager(self, peer: EndpointId, now: float) -> bool:
         stirred_until = self._stirred_at.get(peer, -inf) + STIRRED_S
         return now < max(self._awaited_until, self._began_at + EAGER_S, stirred_until)
 
     def _read(self, after: int) -> OwnRows:
-        own, until = self._copy.own_rows(after, STEP_ROWS)
+        own, until = self._rows(after, STEP_ROWS)
         self._read_rows += min(STEP_ROWS, until - after)
         return own, until
 
@@ -204,7 +229,7 @@ class Unsent:
             self.news.ring()
             if is_news or self._read_rows >= SAVED_ROWS:
                 self._read_rows = 0
-                self._copy.save_sent(self._sent, self._holders.encode(self._sent))
+                self._save()
 
     def _note_holder(self, peer: EndpointId, until: int) -> None:
         """A keeper may drop entries when it is full, so a leave asks again for what only it has shown."""
@@ -224,6 +249,8 @@ class Unsent:
         wait_s = next(self._steps, None) if self._steps and can_work else None
         if wait_s is None or not copy.is_whole:
             self._steps, self._handovers = None, {}
+            if can_work and self._sent >= copy.exchange.store.last:
+                self._caught_up()
         else:
             self._book(wait_s)
 
@@ -245,7 +272,7 @@ class Unsent:
             if positions and (peer := (yield from self._compare(positions, until))):
                 self._note_holder(peer, until)
                 # The marks come first, so that nothing that counts as sent is still called queued.
-                yield from self._copy.mark_shown(peer, positions)
+                yield from self._shown(peer, positions)
             self._advance(until, is_news=bool(positions))
             self._handovers = {}
         finally:
@@ -259,19 +286,18 @@ class Unsent:
         kinds = tuple(kind for kind in exchange.KINDS if exchange.store.rows(kind, *bounds, 1))
 
         def begin() -> Handover:
-            number = Asker.UNSENT.first_number(self._context.rng)
+            number = self.ASKER.first_number(self._context.rng)
             return Handover(exchange.store, kinds, lambda row: row.position in positions, number, bounds)
 
         while self._sent < until:
-            now, peers = (
-                anyio.current_time(),
-                [peer for peer, one in exchange.partners.items() if one.has_history],
-            )
+            now, peers = anyio.current_time(), exchange.holders()
             self._handovers = {peer: self._handovers.get(peer) or begin() for peer in peers}
             stepped_at = {peer: stepped_at.get(peer, -inf) for peer in peers}
             self._stirred_at = {peer: at for peer, at in self._stirred_at.items() if peer in peers}
             is_awaited, age_s = now < self._awaited_until, now - self._began_at
             wait_s, pause_s = inf, min(max(LOOK_AGAIN_S, age_s / 4), REPEAT_S if is_awaited else QUIET_S)
+            if any(not one.has_history and now < one.offers_by for one in exchange.partners.values()):
+                wait_s = NEXT_PEER_S
             for rank, (peer, handover) in enumerate(self._handovers.items()):
                 if handover.is_done:
                     return peer

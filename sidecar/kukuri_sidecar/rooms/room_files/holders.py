@@ -61,6 +61,7 @@ class Holders:
                 self._is_member(one),
             )
             for one in dict.fromkeys((*told, *near))
+            if peers.is_holder(one)
         ]
         return holders_among(known, is_private=topic.keys is not None)
 
@@ -70,7 +71,8 @@ class Holders:
 
     def may_vouch(self, file: File, peer: EndpointId) -> bool:
         """Return whether a peer that has downloaded a file can give a member's receipt."""
-        return not self._goes_too(file, peer) and self._is_member(peer) and peer not in self.neighbors()[0]
+        is_member = self._is_member(peer) and self._site.peers.is_holder(peer)
+        return is_member and not self._goes_too(file, peer) and peer not in self.neighbors()[0]
 
     def takes_copies(self) -> bool:
         """Return whether members fetch a file when they are asked to."""

@@ -51,6 +51,7 @@ class Totals(Struct):
     sent: int = 0  # Other devices hold all writes of ours up to this arrival number.
     writers: tuple[bytes, ...] = ()  # The ids under which this device has written here, the latest last.
     holders: bytes = b""  # The members that have shown the latest of the sent writes.
+    orphans: bytes = b""  # The same two for the writes of devices that have left.
     is_partial: bool = False  # True until this device's first catch-up has ended.
 
 
@@ -160,7 +161,7 @@ class Merge:
                 self._tables.forget(number)
                 self.has_replaced = True
 
-    def close(self, sent: int = 0, *, is_partial: bool = False) -> None:
+    def close(self, *, has_new_totals: bool = False) -> None:
         """Write the rows and the summaries."""
         sql, rows = self._sql, self._rows.values()
         dead = [(row.arrival,) for row in rows if row.live <= 0]
@@ -176,14 +177,7 @@ class Merge:
         before, self.totals.gone = self.totals.gone, self._tables.close() if self._tables else None
         if self._changes:
             update_blocks(self._sql, self._changes)
-        was_partial, self.totals.is_partial = self.totals.is_partial, is_partial
-        if (
-            self._changes
-            or before != self.totals.gone
-            or sent > self.totals.sent
-            or was_partial != is_partial
-        ):
-            self.totals.sent = max(sent, self.totals.sent)
+        if self._changes or before != self.totals.gone or has_new_totals:
             self._sql.execute("UPDATE totals SET json = ?", (msgspec.json.encode(self.totals),))
 
     def _add(self, opened: Opened, batch: Batch) -> Merged:

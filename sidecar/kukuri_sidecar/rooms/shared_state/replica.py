@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from functools import partial
 from itertools import islice, takewhile
 from math import inf
@@ -24,7 +24,7 @@ from kukuri_sidecar.rooms.replication.local_copy import BACKLOG_BYTES, POLL_S, L
 from kukuri_sidecar.rooms.replication.saver import Saver
 from kukuri_sidecar.rooms.replication.stream import HistorySender
 from kukuri_sidecar.rooms.replication.two_cores import all_pass
-from kukuri_sidecar.rooms.replication.unsent import OwnRows, Unsent
+from kukuri_sidecar.rooms.replication.unsent import OwnRows
 from kukuri_sidecar.rooms.shared_state import files, host_calls
 from kukuri_sidecar.rooms.shared_state.files import MAX_WAITING_BYTES, STATE_STREAM
 from kukuri_sidecar.rooms.shared_state.first_catch_up import FirstCatchUp
@@ -81,11 +81,7 @@ class Replica(LocalCopy):
         own_id = topic.context.secret.endpoint_id
         store.writers = store.writers or (bytes(own_id),)  # Versions up to 0.8.0 have noted none.
         self.exchange.own_devices = (own_id, *store.writers)
-        self.unsent = Unsent(
-            self,
-            *store.saved_sent(),
-            lambda peer, survey: sender.send(peer, encode_reconcile(survey), STATE_STREAM),
-        )
+        self._begin_proofs(STATE_STREAM)
         if store.is_partial is None:  # The disk has failed, and a newcomer's file would have the mark.
             store.is_partial = topic.is_newcomer
         self.first_catch_up = FirstCatchUp(
@@ -156,7 +152,16 @@ class Replica(LocalCopy):
 
     def save_sent(self, arrival: int, holders: bytes) -> None:
         """Have the number committed."""
-        self.store.sent, self.store.holders = arrival, holders
+        self.store.sent = arrival, holders
+        self.forget(())
+
+    def rows_by(self, authors: Container[bytes], after: int, limit: int) -> OwnRows:
+        """Look for their values and deletions."""
+        return self.store.written_by(authors, after, limit)
+
+    def save_orphans(self, saved: bytes) -> None:
+        """Have it committed."""
+        self.store.orphans = saved
         self.forget(())
 
     def hidden(self, owner: bytes, key: bytes) -> bytes | None:

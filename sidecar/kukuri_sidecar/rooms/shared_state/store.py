@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import suppress
 from copy import copy
 from functools import lru_cache
@@ -99,8 +99,9 @@ class StateStore(SqlStore):
         self.version = 0  # Counts the events that have told the host of changes.
         self.is_merging = False
         self.was_indexed = False  # Whether ``check_index`` has found a key for every value.
-        self.sent = 0  # The next commit saves it in the totals.
-        self.holders: bytes | None = None  # These too, once they have changed.
+        # Once these have changed, the next commit saves them in the totals.
+        self.sent: tuple[int, bytes] | None = None  # An arrival number, and its holders.
+        self.orphans: bytes | None = None
         self.writers: tuple[bytes, ...] = ()  # And these. Unlike the totals, they outlast a repair.
         self.is_partial: bool | None = None  # And this, which is None until the totals have been read.
         self.on_locked: Callable[[], None] = lambda: None  # A read has left out what we lack the secret of.
@@ -266,8 +267,12 @@ class StateStore(SqlStore):
         """Return the arrival number up to which our writes are elsewhere, and their encoded holders."""
         return self.totals.sent, self.totals.holders
 
+    def saved_orphans(self) -> bytes:
+        """Return what ``Orphans`` has saved."""
+        return self.totals.orphans
+
     def written_by(
-        self, ids: Sequence[bytes], after: int, limit: int, *, with_hidden: bool = False
+        self, ids: Container[bytes], after: int, limit: int, *, with_hidden: bool = False
     ) -> tuple[list[tuple[int, bytes]], int]:
         """Return arrival and position of their next writes that a host sees, and how far we looked."""
         read = "SELECT arrival, substr(write, 1, 40) FROM entries WHERE arrival > ? ORDER BY 1 LIMIT ?"
@@ -367,15 +372,17 @@ class StateStore(SqlStore):
         """Commit what the writes change, and ``forget`` kept values. ``done`` gets None if the disk fails."""
         totals, file = copy(self.totals), self.database.file
         is_group, is_keeper = self._access.has_persons, self._access.name == "keeper"
-        sent, is_partial = min(self.sent, totals.last), bool(self.is_partial)
+        sent, totals.holders = self.sent or self.saved_sent()
+        totals.sent, totals.is_partial = min(sent, totals.last), bool(self.is_partial)
+        totals.orphans = self.orphans or totals.orphans
+        has_news = totals != self.totals
         totals.writers = self.writers
-        totals.holders = totals.holders if self.holders is None else self.holders
 
         def change(sql: sqlite3.Connection) -> list[list[Merged]]:
             merge = Merge(sql, totals, gone, is_group=is_group, is_keeper=is_keeper)
             merge.forget(forget)
             results = merge.add(batches)
-            merge.close(sent, is_partial=is_partial)
+            merge.close(has_new_totals=has_news)
             if merge.has_replaced:
                 file.erased()
             else:

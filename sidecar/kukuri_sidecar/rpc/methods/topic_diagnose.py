@@ -120,6 +120,7 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
     from kukuri_sidecar.assembly.diagnostics.topic_diagnosis import TopicDiagnosis
     from kukuri_sidecar.assembly.diagnostics.topic_meeting import searches_of
     from kukuri_sidecar.node.topics.comparison import Comparison
+    from kukuri_sidecar.rooms.replication.part import copies_of, has_unsent
 
     async with diagnostic_slots:
         membership = group_of(topic)
@@ -133,7 +134,9 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
             troubles = await node.enrolment.applicant.troubles(membership, deadline)
             diagnosis.of_enrolment = [finding(code, [keeper]) for keeper, code in troubles.items()]
         await diagnosis.probe(params.timeout_ms / MS_PER_S)
-        diagnosis.of_files = list(file_findings(await node.room_files.unsent(topic, MAX_UNSENT_FILES) or ()))
+        files = await node.room_files.unsent(topic, MAX_UNSENT_FILES)
+        diagnosis.of_files = list(file_findings(files or ()))
+        diagnosis.is_unsent = files is not None or await has_unsent(copies_of(topic))
     if call.server.node.topics.find(topic_id) is not topic:
         raise UnknownTopic("this topic was left during the diagnosis")
     is_unkept = membership and membership.group.is_in and not membership.people.keepers
