@@ -42,7 +42,8 @@ async def test_a_visitor_does_not_end_unsent(town, kind, what):
     assert (await codes(ada))["no_profile"] == [visitor.laptop.id]
     assert await refusal(ada) == ["unsent"]
     await back(ben)
-    assert await is_sent(ada) and "no_profile" not in await codes(ada)
+    assert await is_sent(ada)
+    assert "no_profile" not in await codes(ada)
     await leaves(ada)
 
 

@@ -90,7 +90,8 @@ async def test_a_removed_author_keeps_nobody_from_leaving(town, has_left):
         assert await refusal(ada) == ["unsent"]
     await ada.call("group.remove", endpoint_id=ben.laptop.id)
     [history] = ada.laptop.sidecar.node.history.open.values()
-    assert await count(ada) == 1 and not await history.orphans.exists()
+    assert await count(ada) == 1
+    assert not await history.orphans.exists()
 
 
 @in_town
@@ -149,7 +150,8 @@ async def test_a_room_forgets_a_holder_who_leaves(town, what, situation):
 async def test_a_room_forgets_the_receipt_of_a_holder_who_leaves(town):
     ada, ben = await private_room(town, 2)
     file = await share(ada)
-    assert await opens(ben, file) and await is_sent(ada)
+    assert await opens(ben, file)
+    assert await is_sent(ada)
     await leaves(ben)
     assert await refusal(ada) == ["unsent", "files"]
 

@@ -1,4 +1,4 @@
-"""Which entries and records count at a leave, besides this device's own (docs/reference/topics.md#leaving)."""
+"""Whose entries and which records count at a leave (docs/reference/topics.md#leaving)."""
 
 from kits.group_kit import admitted, founded, level
 from kits.named_rows import table
