@@ -690,6 +690,12 @@ export interface Config {
   log?: LogConfig;
 }
 
+/** Params of `config.get`. */
+export interface ConfigGetParams {
+  /** true: `***` stands for `relay.token` and for the login in `net.proxy_url`. Always true for a page. Default: false. */
+  masked?: boolean;
+}
+
 /** The effective configuration. */
 export interface ConfigGetResult {
   /** Every configuration field with its value in force, nested as in `config.schema.json`. */
@@ -708,6 +714,8 @@ export interface ConfigSetParams {
   persist?: boolean;
   /** true: validate the patch and report what would change, but change nothing. Default: false. */
   dry_run?: boolean;
+  /** true: a value with `***` leaves its field unchanged, and is refused unless it is exactly as in a `masked` `config.get`. A patch that would send `relay.token` to another server is refused unless it names the token. Always true for a page. Default: false. */
+  masked?: boolean;
 }
 
 /** The changes that `config.set` made. With `dry_run`, the changes that it would make. */
@@ -4032,7 +4040,7 @@ export interface Methods {
   /** Write the identity, topics, groups, history, state and files into one file, while the node runs. */
   "profile.backup": { params: ProfileBackupParams; result: ProfileBackupResult };
   /** Return the effective configuration, each value's source, and the fields locked by the environment. */
-  "config.get": { params: NoParams; result: ConfigGetResult };
+  "config.get": { params: ConfigGetParams; result: ConfigGetResult };
   /** Change the configuration of the running node, without a restart. */
   "config.set": { params: ConfigSetParams; result: ConfigSetResult };
   /** Return identity, addresses and network state of this node. */

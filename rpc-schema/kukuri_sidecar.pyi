@@ -651,6 +651,11 @@ class Config(TypedDict, total=False):
     admission: AdmissionConfig
     log: LogConfig
 
+class ConfigGetParams(TypedDict, total=False):
+    """Params of `config.get`."""
+    masked: bool
+    """true: `***` stands for `relay.token` and for the login in `net.proxy_url`. Always true for a page."""
+
 class ConfigGetResult(TypedDict, total=False):
     """The effective configuration."""
     config: Required[dict[str, Any]]
@@ -668,6 +673,8 @@ class ConfigSetParams(TypedDict, total=False):
     """true: also write the change to `config.json` in the profile, so that it survives a restart."""
     dry_run: bool
     """true: validate the patch and report what would change, but change nothing."""
+    masked: bool
+    """true: a value with `***` leaves its field unchanged, and is refused unless it is exactly as in a `masked` `config.get`. A patch that would send `relay.token` to another server is refused unless it names the token. Always true for a page."""
 
 class ConfigSetResult(TypedDict, total=False):
     """The changes that `config.set` made. With `dry_run`, the changes that it would make."""
@@ -3691,7 +3698,7 @@ class Call(Protocol):
         """Write the identity, topics, groups, history, state and files into one file, while the node runs."""
     @overload
     def __call__(
-        self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+        self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[ConfigGetParams]
     ) -> ConfigGetResult:
         """Return the effective configuration, each value's source, and the fields locked by the environment."""
     @overload
@@ -4198,7 +4205,7 @@ class AsyncCall(Protocol):
         """Write the identity, topics, groups, history, state and files into one file, while the node runs."""
     @overload
     async def __call__(
-        self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+        self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[ConfigGetParams]
     ) -> ConfigGetResult:
         """Return the effective configuration, each value's source, and the fields locked by the environment."""
     @overload

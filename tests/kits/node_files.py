@@ -42,6 +42,7 @@ FORKED = {
     "packaged",
     "page_feeds",
     "page_guards",
+    "page_secrets",
     "previews",
     "provide",
     "reading",
@@ -65,7 +66,7 @@ FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("changes", "early", "first_catch_up", "moderation", "packaged", "previews", "realms", "tables_edits"),
     *("endings", "open_options", "reading", "refusing", "safe_defaults", "signals"),
-    "secrets",
+    *("page_secrets", "secrets"),
 }
 SUFFIX = ".test.mjs"
 

@@ -39,6 +39,11 @@ def change(patch=None, **params):
         "a wrong option": ([change(persist="yes")], [False]),
         "params that are no object": ([("config.set", [change()[1]])], [False]),
         "half an emoji": ([change({"relay": {"token": "\ud83c"}})], [False]),
+        "an edited mask": ([change({"relay": {"token": "***x"}}, masked=True)], [False]),
+        "a mask that is written back": (
+            [change({"relay": {"token": "hush"}}), change({"relay": {"token": "***"}}, masked=True)],
+            [True, True],
+        ),
         "a free address": ([change({"net": {"bind_v4": "127.0.0.2:0"}})], [True]),
         "a taken address": ([change({"net": {"bind_v4": TAKEN}})], [False]),
         "the switch": ([("node.set_offline", {"offline": True})], [True]),

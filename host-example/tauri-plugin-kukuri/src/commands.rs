@@ -59,6 +59,7 @@ pub(crate) async fn call<R: Runtime>(
     for needed in needed_methods(&method, &params) {
         require(&scope, needed)?;
     }
+    let params = with_masks(&method, params)?;
     let cancelled = webview.state::<Cancelled>();
     let page = webview.label();
     let ask = cancelled.guard(page, id, kukuri.call_for(Some(page), limit, &method, &params));
@@ -143,6 +144,17 @@ async fn invite(kukuri: &Kukuri, scope: &Scope, limit: Duration, params: Value) 
 fn sets_keepers(method: &str, params: &Value) -> bool {
     let fields = ["keepers", "former_keepers", "keeper_copies"];
     method == "config.set" && fields.into_iter().any(|field| params["patch"].get(field).is_some())
+}
+
+/// Has the sidecar keep the secrets of the configuration from the page.
+fn with_masks(method: &str, mut params: Value) -> Result<Value> {
+    if method == "config.get" || method == "config.set" {
+        if !params.is_object() && !params.is_null() {
+            return Err(Error::new("invalid_params", "params must be an object"));
+        }
+        params["masked"] = json!(true);
+    }
+    Ok(params)
 }
 
 /// The method, and any other whose work its params ask for.

@@ -61,8 +61,14 @@ impl Change {
         (params.is_object() && params["dry_run"] != true).then_some(Self { method, params })
     }
 
-    fn patch(&self) -> &Value {
-        if self.method == "config.set" { &self.params["patch"] } else { &self.params }
+    /// What the change has done, if the sidecar has accepted it.
+    fn patch(&self) -> Value {
+        let mut patch =
+            if self.method == "config.set" { &self.params["patch"] } else { &self.params }.clone();
+        if self.params["masked"] == true {
+            drop_masks(&mut patch);
+        }
+        patch
     }
 
     /// As an item of `unanswered`.
@@ -109,7 +115,7 @@ impl Settings {
         version::require(&started.version)?;
         let mut kept = self.kept.lock().unwrap();
         for (change, _) in changes.iter().zip(started.applied).filter(|(_, is_applied)| *is_applied) {
-            merge(&mut kept.accepted, change.patch());
+            merge(&mut kept.accepted, &change.patch());
         }
         Ok(())
     }
@@ -169,9 +175,17 @@ impl Kept {
     fn settle(&mut self, is_accepted: bool) -> oneshot::Sender<Answer> {
         let first = self.unanswered.pop_front().expect("a change that was sent stays until its answer");
         if is_accepted {
-            merge(&mut self.accepted, first.change.patch());
+            merge(&mut self.accepted, &first.change.patch());
         }
         first.answer
+    }
+}
+
+/// The sidecar leaves a field with a mask unchanged.
+fn drop_masks(patch: &mut Value) {
+    if let Some(fields) = patch.as_object_mut() {
+        fields.values_mut().for_each(drop_masks);
+        fields.retain(|_, value| !value.to_string().contains("***"));
     }
 }
 

@@ -59,6 +59,7 @@ export class Permissions {
     if (method === "config.set" && KEEPER_FIELDS.some((field) => params.patch?.[field] !== undefined)) {
       throw failure("not_allowed", "no page may set keepers, former_keepers or keeper_copies");
     }
+    if (method === "config.get" || method === "config.set") return await call(method, { ...params, masked: true });
     if (!method.startsWith("blob.") && method !== "profile.backup") return await call(method, params);
     const hasPath = (params.path ?? null) !== null;
     const path = hasPath ? await this.#granted(params.path) : undefined;

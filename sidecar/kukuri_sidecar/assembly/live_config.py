@@ -31,6 +31,7 @@ class Patch(Struct, frozen=True):
 
     values: Layer
     persist: bool = False
+    is_masked: bool = False
 
 
 class Configured(Struct, frozen=True):
@@ -50,13 +51,15 @@ class LiveConfig:
         self._settings = settings
         self._endpoint = endpoint
 
-    async def apply(self, patch: Layer, *, persist: bool = False, dry_run: bool = False) -> Configured:
+    async def apply(
+        self, patch: Layer, *, persist: bool = False, dry_run: bool = False, is_masked: bool = False
+    ) -> Configured:
         """Apply a configuration patch atomically: on error, nothing changes.
 
         Raises InvalidConfig, EnvLocked or StorageError. An address that cannot be bound causes InvalidConfig.
         """
         async with self.lock:
-            change = self._settings.propose(patch, persist=persist)
+            change = self._settings.propose(patch, persist=persist, is_masked=is_masked)
             warnings = self._settings.removal_warnings(change) + self._settings.keeper_warnings(change)
             warnings += self._settings.saving_warnings(change) if persist else ()
             warnings += self._settings.exposure_warnings(change)
@@ -106,7 +109,7 @@ def apply_at_start(settings: Settings, patch: Patch) -> bool:
     Returns whether it was applied. Blocks if the patch is to be saved.
     """
     try:
-        change = settings.propose(patch.values, persist=patch.persist)
+        change = settings.propose(patch.values, persist=patch.persist, is_masked=patch.is_masked)
         config = change.effective.config
         # New addresses are only tried, and send nothing. The start itself judges the present ones.
         is_moving = binds(config) != binds(settings.effective.config)

@@ -13,6 +13,7 @@ use tauri::async_runtime::block_on;
 use tauri::test::{MockRuntime, mock_builder, mock_context, noop_assets};
 use tauri_plugin_kukuri::{KukuriExt, Options, Result, State, with};
 
+use super::page::{Page, Rules};
 use super::{PATIENCE, ephemeral, kill, pid, profile, reaches};
 
 type App = tauri::App<MockRuntime>;
@@ -43,6 +44,38 @@ async fn restart(app: &App) {
 /// Begins a call, and gives it up before its answer.
 async fn give_up(call: impl Future<Output = Result<Value>>) {
     tokio::select! { biased; _ = call => panic!("it was answered"), () = async {} => {} }
+}
+
+#[test]
+fn a_page_sees_masks_and_writes_them_back_without_harm() {
+    let allow = vec![json!({ "methods": ["config.get", "config.set"] })];
+    let page =
+        Page::open(Options { ephemeral: true, ..Options::default() }, Rules { allow, ..Rules::default() });
+    let ask = |method, params| page.ask("call", json!({ "method": method, "params": params }));
+    let values = |proxy_url, token| {
+        let relay = json!({ "urls": ["https://127.0.0.1:9/"], "token": token });
+        json!({ "offline": true, "net": { "proxy_url": proxy_url }, "relay": relay })
+    };
+    block_on(set(&page.app, values("http://ada:hush@127.0.0.1:9", "hush"))).unwrap();
+    let before = block_on(config(&page.app));
+    assert_eq!(before["config"]["relay"]["token"], "hush");
+
+    for params in [Value::Null, json!({}), json!({ "masked": false })] {
+        let shown = ask("config.get", params).unwrap();
+        assert_eq!(shown["config"]["net"]["proxy_url"], "http://***@127.0.0.1:9");
+        assert!(!shown.to_string().contains("hush"));
+    }
+    assert_eq!(ask("config.get", json!([])).unwrap_err(), "invalid_params");
+    let write = |patch| ask("config.set", json!({ "patch": patch, "masked": false }));
+    assert_eq!(write(values("http://***@127.0.0.1:9", "***")).unwrap()["changed"], json!([]));
+    assert_eq!(write(values("http://***@127.0.0.1:10", "***")).unwrap_err(), "invalid_config");
+    assert_eq!(
+        write(json!({ "relay": { "urls": ["https://127.0.0.1:10/"] } })).unwrap_err(),
+        "invalid_config"
+    );
+
+    block_on(restart(&page.app));
+    assert_eq!(block_on(config(&page.app)), before);
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from msgspec.structs import replace
 
 from kukuri_sidecar.node.config.fields import Config
@@ -24,4 +26,11 @@ def with_clean_addresses(config: Config) -> Config:
         ),
         dht=replace(dht, bootstrap_nodes=list(map(clean_address, dht.bootstrap_nodes))),
         dns=replace(dns, servers=list(map(clean_address, dns.servers))),
+        pkarr=replace(config.pkarr, relays=list(map(_without_login, config.pkarr.relays))),
+        relay=replace(config.relay, urls=list(map(_without_login, config.relay.urls))),
     )
+
+
+def _without_login(url: str) -> str:
+    """We never send such a login to its server, but logs, findings and tickets would show it."""
+    return re.sub(r"^(\w+://)[^/?#]*@", r"\1", url)

@@ -24,6 +24,7 @@ from kukuri_sidecar.node.config.layers import (
     value_of,
     with_changes,
 )
+from kukuri_sidecar.node.config.masks import check_token_stays, without_masks
 from kukuri_sidecar.node.config.sources import ConfigSource, load, merge, user_file
 from kukuri_sidecar.node.storage.profile import TEMPORARY_SUFFIX, Profile, write_atomically
 
@@ -92,12 +93,15 @@ class Settings:
         """Return ``config`` with the names of the fields that were set."""
         return RunningConfig(**asdict(self.config), chosen=frozenset(self.effective.origins))
 
-    def propose(self, patch: Layer, *, persist: bool) -> ConfigChange:
+    def propose(self, patch: Layer, *, persist: bool, is_masked: bool = False) -> ConfigChange:
         """Return what ``patch`` would change, without applying it. Raises InvalidConfig or EnvLocked.
 
         If ``persist`` is true, the result also includes the changes to the profile's configuration file.
+        ``is_masked`` says that the patch comes from somebody who must not learn the secrets.
         """
         changes = changes_of(patch)
+        if is_masked:
+            changes = without_masks(changes, self.effective.config)
         host = with_changes(self._layers["host"], changes)
         user = with_changes(self._layers["user"], changes) if persist else self._layers["user"]
         effective = resolve(self._layers | {"user": user, "host": host})
@@ -106,6 +110,8 @@ class Settings:
                 raise EnvLocked(
                     f"{field}: it is set by the environment, so it cannot be changed", field=field
                 )
+        if is_masked:
+            check_token_stays(self.effective, effective, changes)
         changed = [f for f in changes if value_of(effective.config, f) != value_of(self.effective.config, f)]
         return ConfigChange(effective, tuple(changed), host, user, changes)
 

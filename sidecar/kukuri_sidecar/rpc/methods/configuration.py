@@ -9,9 +9,22 @@ from msgspec import Meta
 
 from kukuri_sidecar.common_types import ConfigOrigin, Params, Result
 from kukuri_sidecar.errors import EnvLocked, InvalidConfig, StorageError
+from kukuri_sidecar.node.config.masks import masked
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import literal
 from kukuri_sidecar.rpc.registry import rpc
+
+
+class ConfigGetParams(Params):
+    """Params of `config.get`."""
+
+    masked: Annotated[
+        bool,
+        Meta(
+            description="true: `***` stands for `relay.token` and for the login in `net.proxy_url`. "
+            "Always true for a page."
+        ),
+    ] = False
 
 
 class ConfigGetResult(Result):
@@ -62,6 +75,14 @@ class ConfigSetParams(Params):
     dry_run: Annotated[
         bool, Meta(description="true: validate the patch and report what would change, but change nothing.")
     ] = False
+    masked: Annotated[
+        bool,
+        Meta(
+            description="true: a value with `***` leaves its field unchanged, and is refused unless it is "
+            "exactly as in a `masked` `config.get`. A patch that would send `relay.token` to another server "
+            "is refused unless it names the token. Always true for a page."
+        ),
+    ] = False
 
 
 class ConfigSetResult(Result):
@@ -88,11 +109,11 @@ class ConfigSetResult(Result):
 
 
 @rpc("config.get")
-def config_get(call: Call) -> ConfigGetResult:
+def config_get(call: Call, params: ConfigGetParams) -> ConfigGetResult:
     """Return the effective configuration, each value's source, and the fields locked by the environment."""
     effective = call.server.node.settings.effective
     return ConfigGetResult(
-        config=msgspec.to_builtins(effective.config),
+        config=msgspec.to_builtins(masked(effective.config) if params.masked else effective.config),
         origins={field: literal(origin) for field, origin in effective.origins.items()},
         locked=list(effective.locked),
     )
@@ -110,7 +131,9 @@ async def config_set(call: Call, params: ConfigSetParams) -> ConfigSetResult:
     inbound connections, because only a QUIC client can migrate to a new address. Outbound connections stay
     open.
     """
-    configured = await call.server.configure(params.patch, persist=params.persist, dry_run=params.dry_run)
+    configured = await call.server.configure(
+        params.patch, persist=params.persist, dry_run=params.dry_run, is_masked=params.masked
+    )
     return ConfigSetResult(
         changed=list(configured.changed),
         persisted=configured.is_persisted,

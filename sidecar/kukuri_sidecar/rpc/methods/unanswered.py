@@ -21,5 +21,5 @@ def patch_of(method: str, params_json: str) -> Patch | None:
     if isinstance(params, NodeSetOfflineParams):
         return Patch({"offline": params.offline})
     if isinstance(params, ConfigSetParams) and not params.dry_run:
-        return Patch(params.patch, params.persist)
+        return Patch(params.patch, params.persist, params.masked)
     return None
