@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import datetime
 
-from kukuri_sidecar.terminal import chat_group, chat_moderation
+from kukuri_sidecar.terminal import chat_group, chat_moderation, chat_private
 from kukuri_sidecar.terminal.chat_history import CURSOR_NAME, ChatHistory
 from kukuri_sidecar.terminal.chat_people import HELP, NAME_CHARS, SHORT, People
 from kukuri_sidecar.terminal.chat_topic import ChatTopic, choose_topic
@@ -28,7 +28,7 @@ from kukuri_sidecar.terminal.streams import is_interactive, stdin_lines
 
 EXIT_UNDELIVERED = 1
 PUBLIC_TWIN = (
-    "this profile has a group or a private topic of this name: add --group or --ask-password, "
+    "this profile has a group or a private topic of this name: add --group, --private or --ask-password, "
     "or give its invitation; --access public enters the public topic, which strangers can read"
 )
 LIMITS_KEPT = "--hours is ignored, as it would delete stored messages: add --discard to delete them"
@@ -43,7 +43,7 @@ class Chat:
     """Prints events above the line that is being typed, and tracks the delivery of our messages."""
 
     def __init__(self, *, as_json: bool, has_history: bool, is_group: bool = False) -> None:
-        has_pages = sys.stdout.isatty() and not as_json
+        self._has_pages = has_pages = sys.stdout.isatty() and not as_json
         self.history = ChatHistory(self, has_pages=has_pages) if has_history else None
         self.follow = {"past": not has_pages, "name": CURSOR_NAME}
         self._as_json = as_json
@@ -62,6 +62,11 @@ class Chat:
         self._early: list[Json] = []
         self._has_shown_private = False
 
+    def show_history(self) -> None:
+        """Do as if ``has_history`` had been given. Call it before ``attend``."""
+        self.history = ChatHistory(self, has_pages=self._has_pages)
+        self.outbox.has_history = True
+
     def attend(self, topic_id: str) -> None:
         """Take only this topic's events, also those that came before its id was known."""
         with self._sorting:
@@ -79,7 +84,9 @@ class Chat:
 
     def _take(self, event: Json) -> None:
         if event.get("topic_id") not in (None, self._topic_id):
-            return  # The profile's groups are joined too.
+            return  # The profile's groups and remembered topics are joined too.
+        if self.history and event["type"] == "topic.message":
+            return  # The cursor brings it too; `show_history` comes after the subscription.
         self.outbox.on_event(event)
         if self.history:
             self.history.on_event(event)
@@ -270,7 +277,8 @@ def run(arguments: argparse.Namespace) -> int:
     topic = choose_topic(arguments)
     chat = Chat(as_json=arguments.json, has_history=topic.has_history, is_group=topic.is_group)
     with Host(own_options(arguments), chat.on_event) as host, ExitStack() as stack:
-        types = _cursor_types() if chat.history else ["topic.*"]
+        # The events of a cursor need their full names, and a remembered topic may turn out to have a history.
+        types = _cursor_types() if chat.history else ["topic.*", "topic.entry", "topic.caught_up"]
         host.call("events.subscribe", types=[*types, "group.*"] if chat.group else types)
         own_id = initialize(host, options_of(arguments))["endpoint_id"]
         params = {"bootstrap": arguments.peer, **topic.params}
@@ -280,17 +288,22 @@ def run(arguments: argparse.Namespace) -> int:
             if not chat.group.wait_until_in():
                 return EXIT_UNDELIVERED
             params = {"topic_id": chat.group.topic_id, "access": "private"}
+        is_by_name = arguments.private and arguments.data_dir is not None
+        if is_by_name:
+            params = chat_private.reopening(host, params)
         follow = {"follow": chat.follow} if chat.history else {}
         joined = _join(host, {**params, **follow})
         topic_id = joined["topic_id"]
+        if topic.has_key and joined["history"] and not chat.history:  # An earlier run has turned it on.
+            chat.show_history()
+            joined["follow"] = host.call("topic.join", topic_id=topic_id, follow=chat.follow)["follow"]
         chat.attend(topic_id)
-        if any(note["code"] == "history_limits_kept" for note in joined["notes"]):
-            warn(LIMITS_KEPT)
+        _warn_of(joined["notes"])
         if joined["mode"] == "signed":
             state = {"name": plain(arguments.name)[:NAME_CHARS]} if arguments.name else {}
             host.call("topic.join", topic_id=topic_id, presence={"state": state})
         ticket = host.call("node.ticket")["ticket"]
-        # A new key exists nowhere but in its invitation, so that is always printed.
+        # Only its invitation takes a new key to others, so that is always printed.
         wanted = ("member" if arguments.private else None, arguments.invite)
         invitations = {
             role: host.call("topic.invite", topic_id=topic_id, role=role) for role in wanted if role
@@ -298,8 +311,10 @@ def run(arguments: argparse.Namespace) -> int:
         with suppress(KeyboardInterrupt):
             with chat.reading() as lines:
                 hint = None if "member" in invitations else _how_to_join(topic, ticket)
-                label = None if arguments.group else arguments.topic  # A group may be given by its id.
+                label = None if arguments.group or is_by_name else arguments.topic  # It may be an id.
                 chat.introduce(label or joined["name"] or "(no name)", joined, hint, invitations)
+                if is_by_name and joined["created"]:
+                    chat.note(chat_private.NEW)
                 if chat.history:
                     stack.enter_context(
                         chat.history.following(host, joined, own_id, is_group=bool(chat.group))
@@ -313,6 +328,14 @@ def run(arguments: argparse.Namespace) -> int:
             chat.outbox.wait()
         chat.outbox.close()
     return EXIT_UNDELIVERED if chat.outbox.has_loss else 0
+
+
+def _warn_of(notes: list[Json]) -> None:
+    for note in notes:
+        if note["code"] == "history_limits_kept":
+            warn(LIMITS_KEPT)
+        elif note["code"] in ("namesake_without_key", "topic_not_remembered"):
+            warn(f"warning: {note['message']}")
 
 
 def _cursor_types() -> list[str]:
@@ -336,9 +359,10 @@ def _as_line(message: Json, *, is_past: bool) -> Json:
 def _join(host: Host, params: Json) -> Json:
     """Join the topic. Raises UnusableInput if a name alone may be meant for something private."""
     is_bare_name = params.get("allow_unsigned") and "access" not in params
-    # The sidecar compares names, and does not know that --group also takes the beginning of an id.
-    for group in chat_group.groups_named(host, params["topic"]) if is_bare_name else ():
-        if group["topic_id"].startswith(params["topic"].lower()):
+    # The sidecar compares names, and does not know that --group and --private take the beginning of an id.
+    for is_group in (True, False) if is_bare_name else ():
+        named = chat_group.private_named(host, params["topic"], is_group=is_group)
+        if any(one["topic_id"].startswith(params["topic"].lower()) for one in named):
             raise UnusableInput(PUBLIC_TWIN)
     try:
         return host.call("topic.join", **params)

@@ -50,15 +50,22 @@ _CHANGES = {
 
 def groups_named(host: Host, name: str) -> list[Json]:
     """Return the profile's groups with this beginning of an id, or else with this name in any case."""
-    groups: list[Json] = []
+    return private_named(host, name, is_group=True)
+
+
+def private_named(host: Host, name: str, *, is_group: bool) -> list[Json]:
+    """Do the same for the groups, or for the other private topics whose keys the profile has."""
+    topics: list[Json] = []
     cursor = None
     while True:
         page = host.call("topic.list", cursor=cursor)
-        groups += [one for one in page["topics"] if one["standing"] and one["access"] == "private"]
+        topics += [
+            one for one in page["topics"] if bool(one["standing"]) == is_group and one["access"] == "private"
+        ]
         if (cursor := page["cursor"]) is None:
             break
-    by_id = [one for one in groups if len(name) >= SHORT and one["topic_id"].startswith(name.lower())]
-    return by_id or [one for one in groups if _folded(one["name"] or "") == _folded(name)]
+    by_id = [one for one in topics if len(name) >= SHORT and one["topic_id"].startswith(name.lower())]
+    return by_id or [one for one in topics if _folded(one["name"] or "") == _folded(name)]
 
 
 def invitation_label(role: str, made: Json) -> str:

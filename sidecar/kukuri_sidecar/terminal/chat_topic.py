@@ -25,6 +25,7 @@ class ChatTopic:
     params: Json = field(repr=False)
     has_history: bool
     is_group: bool = False  # If True, ``params`` are for ``ChatGroup.open``.
+    has_key: bool = False  # If True, ``params`` hold the key of a private topic that is no group.
 
 
 def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
@@ -33,6 +34,8 @@ def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
     # A passing profile would use up the invitation, or make a group that ends with the chat.
     if topic.is_group and arguments.data_dir is None:
         raise UnusableInput(NO_PROFILE)
+    if topic.has_key and arguments.data_dir is not None:
+        topic.params["remember"] = True
     if arguments.hours is not None and (topic.is_group or arguments.forever):
         raise UnusableInput("--hours goes neither with --forever nor with a group, which keeps all messages")
     if arguments.discard:
@@ -85,7 +88,7 @@ def _choose(arguments: argparse.Namespace) -> ChatTopic:
         params["check_secret"] = arguments.check_secret
     else:
         params["allow_unsigned"] = True  # Rust peers and plain topics do not sign.
-    return ChatTopic(params, history is not None)
+    return ChatTopic(params, history is not None, has_key=arguments.private)
 
 
 def _invited(pasted: str, label: str, history: Json | None) -> ChatTopic:
@@ -101,6 +104,7 @@ def _invited(pasted: str, label: str, history: Json | None) -> ChatTopic:
     params = {"invitation": encode_invitation(invitation)}
     if not isinstance(invitation, Invitation):
         return ChatTopic(params, has_history=True, is_group=True)
+    has_key = invitation.keys is not None
     if invitation.history and not history:
-        return ChatTopic(params, has_history=True)
-    return ChatTopic({**params, "history": history}, history is not None)
+        return ChatTopic(params, has_history=True, has_key=has_key)
+    return ChatTopic({**params, "history": history}, history is not None, has_key=has_key)

@@ -28,7 +28,7 @@ class ChatOutbox:
     """Tracks the delivery of chat messages. On a failure, it calls ``warn`` and sets ``has_loss``."""
 
     def __init__(self, warn: Callable[[str], None], *, has_history: bool = False) -> None:
-        self._has_history = has_history
+        self.has_history = has_history
         self._has_failed = False
         self._stored: set[str] = set()  # Reported as undelivered, but they can still arrive.
         self._warn = warn
@@ -86,7 +86,7 @@ class ChatOutbox:
             self._is_ending = True
             self._changed.wait_for(lambda: self._states.keys() >= self._sent, timeout_s)
             self._states = (
-                dict.fromkeys(self._sent, "stored" if self._has_history else "expired") | self._states
+                dict.fromkeys(self._sent, "stored" if self.has_history else "expired") | self._states
             )
 
     def close(self) -> None:
