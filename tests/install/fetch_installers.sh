@@ -1,5 +1,5 @@
 #!/bin/sh
-# fetch_installers.sh FOLDER: fetch Yarn, TypeScript, keyring and the wheels that let pip install this repository offline.
+# fetch_installers.sh FOLDER: fetch Yarn, TypeScript, the guides' libraries and the wheels that let pip install this repository offline.
 set -eu
 build/need.sh node
 echo "fetching Yarn, TypeScript and wheels into $1 (once) ..."
@@ -15,3 +15,5 @@ done
 .venv/bin/python -m pip install --quiet --disable-pip-version-check --no-index --find-links "$1/wheels" --target "$1/uv" uv
 .venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes --target "$1/keyring" \
   --requirement tests/install/tools/keyring.lock
+.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes --target "$1/fractional-indexing" \
+  --requirement tests/install/tools/fractional-indexing.lock

@@ -22,7 +22,7 @@ import pytest
 from kukuri_client import TestNetwork
 
 from install.guides import blocks
-from install.projects import PATIENCE_S, EmptyProject
+from install.projects import INSTALLERS, PATIENCE_S, TOOLS, EmptyProject
 from peers import stand_ins
 from peers.sidecar import ROOT
 
@@ -71,6 +71,7 @@ def run(tmp_path_factory: pytest.TempPathFactory, stand_in: str) -> Iterator[Run
     project = EmptyProject(tmp_path_factory.mktemp("guides") / "app")
     (project.folder / "node_modules").mkdir()
     (project.folder / "node_modules/kukuri-sidecar").symlink_to(ROOT / "packages/node")
+    (project.folder / "node_modules/fractional-indexing").symlink_to(TOOLS / "fractional-indexing")
     sidecar = project.folder / "kukuri-sidecar"
     sidecar.write_text(f'#!/bin/sh\nexec {shlex.join(json.loads(stand_in))} "$@"\n')
     sidecar.chmod(0o755)
@@ -78,7 +79,9 @@ def run(tmp_path_factory: pytest.TempPathFactory, stand_in: str) -> Iterator[Run
     env = project.env | {
         "KUKURI_SIDECAR_BIN": str(sidecar),
         "KUKURI_TEST_STAND_IN": stand_in,
-        "PYTHONPATH": os.pathsep.join([f"{ROOT}/sidecar", f"{ROOT}/packages/python"]),
+        "PYTHONPATH": os.pathsep.join(
+            [f"{ROOT}/sidecar", f"{ROOT}/packages/python", f"{INSTALLERS}/fractional-indexing"]
+        ),
         "PYTHONUTF8": "1",
     }
     hosts: dict[str, subprocess.Popen[str]] = {}

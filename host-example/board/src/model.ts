@@ -2,7 +2,7 @@
 import type { Room, RoomEntry } from "kukuri-sidecar/page";
 import { z } from "zod";
 
-import { isOrder, orderAt, type Ordered } from "./order";
+import { isOrder, orderAt, placed, type Ordered } from "./order";
 
 export const TITLE_LENGTH = 200;
 export const COMMENT_LENGTH = 4000;
@@ -52,7 +52,8 @@ export async function addCard(room: BoardRoom, lane: Lane, title: string) {
 
 /** Puts the card above `next`, or at the end of the column. */
 export async function moveCard(room: BoardRoom, card: Card, lane: Lane, next?: Card) {
-  await room.state.set(`place/${card.id}`, { column: lane.key, order: orderAt(lane.cards, next && lane.cards.indexOf(next)) });
+  // The last goes first, so the others keep their order after each write.
+  for (const [{ id }, order] of placed(lane.cards, card, next).reverse()) await room.state.set(`place/${id}`, { column: lane.key, order });
   if (card.value.column !== lane.key) await room.send({ did: "moved", card: card.title, to: lane.value.title });
 }
 

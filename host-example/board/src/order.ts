@@ -20,6 +20,18 @@ export function orderAt(list: readonly Ordered[], index = list.length) {
   return generateKeyBetween(low, high);
 }
 
+/** Returns the new sort keys that put `item` above `next`. Nothing fits between equal keys, so the rest of a tie moves down too. */
+export function placed<T extends Ordered>(list: readonly T[], item: T, next?: T) {
+  const index = next ? list.indexOf(next) : list.length;
+  let above = list[index - 1]?.value.order;
+  const tied = list.slice(index).filter((one) => one !== item && one.value.order === above);
+  const below = list.slice(index).filter(({ value }) => value.order !== above);
+  return [item, ...tied].map((one) => {
+    above = above ? orderAt([{ value: { order: above } }, ...below], 1) : orderAt(below, 0);
+    return [one, above] as const;
+  });
+}
+
 export function isOrder(order: string) {
   try {
     return /^[0-9A-Za-z]+$/.test(order) && generateKeyBetween(order, null) > order;
