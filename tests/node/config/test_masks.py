@@ -105,6 +105,14 @@ def test_neither_a_mask_nor_its_secret_is_saved(tmp_path):
     assert json.loads(profile.read(CONFIG_FILE)) == relay(mode="only")
 
 
+def test_a_saved_relay_does_not_get_the_hosts_token_at_the_next_start(tmp_path):
+    ours = settings(bundle=relay(urls=[OURS]), host=relay(token="hush"), profile=Profile.open(tmp_path))
+    patch = relay(urls=[OTHER], token="")
+    assert ours.propose(patch, persist=False, is_masked=True).patch
+    with pytest.raises(InvalidConfig, match="another server"):
+        ours.propose(patch, persist=True, is_masked=True)
+
+
 def test_a_login_in_a_relays_url_is_dropped():
     urls = ["https://ada:hu@sh@ours.test/a@b", OURS]
     config = settings(bundle=relay(urls=urls) | {"pkarr": {"relays": urls}}).config

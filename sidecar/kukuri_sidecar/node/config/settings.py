@@ -112,6 +112,9 @@ class Settings:
                 )
         if is_masked:
             check_token_stays(self.effective, effective, changes)
+        if is_masked and persist:  # At the next start, the host's own token outranks a saved one again.
+            at_start = self._layers | {"host": self._host_at_start}
+            check_token_stays(resolve(at_start), resolve(at_start | {"user": user}), changes)
         changed = [f for f in changes if value_of(effective.config, f) != value_of(self.effective.config, f)]
         return ConfigChange(effective, tuple(changed), host, user, changes)
 
