@@ -144,8 +144,8 @@ export interface AccountLeaveResult {
   note: string | null;
   /** What the user should know, one item for each matter. */
   notes: Array<ResultNote>;
-  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. */
-  reasons: Array<"files" | "last_admin" | "last_reader" | "unsent">;
+  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. */
+  reasons: Array<"files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
 }
 
 /** Params of `account.link`. */
@@ -1340,8 +1340,8 @@ export interface GroupRemoveResult {
   note: string | null;
   /** What the user should know, one item for each matter. */
   notes: Array<ResultNote>;
-  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. */
-  reasons: Array<"files" | "last_admin" | "last_reader" | "unsent">;
+  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. */
+  reasons: Array<"files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
 }
 
 /** Params of `group.replaced`. */
@@ -3421,8 +3421,8 @@ export interface TopicLeaveParams {
 export interface TopicLeaveResult {
   /** `left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
-  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. */
-  reasons: Array<"files" | "last_admin" | "last_reader" | "unsent">;
+  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. */
+  reasons: Array<"files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
   /** A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key. */
   note?: string;
   /** The items of `note`, and absent with it. */
@@ -3976,7 +3976,7 @@ export interface ErrorDetails {
   duplicate_message: { message_id: string; [other: string]: unknown };
   access_mismatch: { access: string; [other: string]: unknown };
   unknown_message: { [other: string]: unknown };
-  last_copy: { reasons: Array<"unsent" | "files" | "last_reader" | "last_admin">; [other: string]: unknown };
+  last_copy: { reasons: Array<"unsent" | "files" | "last_reader" | "last_admin" | "last_key">; [other: string]: unknown };
   move_incomplete: { topic_ids: Array<string>; [other: string]: unknown };
   member_absent: { reason: string; [other: string]: unknown };
   no_handler: { [other: string]: unknown };

@@ -151,8 +151,8 @@ class AccountLeaveResult(TypedDict, total=False):
     """Names the groups whose person's key is not stored here, and the links that end."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
-    reasons: Required[list[Literal["files", "last_admin", "last_reader", "unsent"]]]
-    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
+    reasons: Required[list[Literal["files", "last_admin", "last_key", "last_reader", "unsent"]]]
+    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays."""
 
 class AccountLinkParams(TypedDict, total=False):
     """Params of `account.link`."""
@@ -1242,8 +1242,8 @@ class GroupRemoveResult(TypedDict, total=False):
     """The messages of `notes` in one text; null: there are none."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
-    reasons: Required[list[Literal["files", "last_admin", "last_reader", "unsent"]]]
-    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
+    reasons: Required[list[Literal["files", "last_admin", "last_key", "last_reader", "unsent"]]]
+    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays."""
 
 class GroupReplacedParams(TypedDict, total=False):
     """Params of `group.replaced`."""
@@ -3174,8 +3174,8 @@ class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
     """`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run."""
-    reasons: Required[list[Literal["files", "last_admin", "last_reader", "unsent"]]]
-    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay."""
+    reasons: Required[list[Literal["files", "last_admin", "last_key", "last_reader", "unsent"]]]
+    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays."""
     note: str
     """A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key."""
     notes: list[ResultNote]

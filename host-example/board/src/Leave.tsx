@@ -8,6 +8,7 @@ const LOSSES: Record<string, string> = {
   files: "No other holder is confirmed for some files on this device, so they may be lost.",
   last_reader: "Nobody else has this board, so all its cards will be lost.",
   last_admin: "You own it, so nobody can invite or remove people afterwards.",
+  last_key: "Only this device has your key to this board, so your other devices cannot add or remove devices afterwards.",
 };
 
 /** It names what leaving would lose, and accepts only that loss. */

@@ -58,6 +58,7 @@ const BY_REASON = {
   files: "No other holder is confirmed for some files on this device, so they could be lost.",
   last_reader: "No other device can read this group, so its content would be lost.",
   last_admin: "Nobody else could take your place in running this group.",
+  last_key: "Only this device has your key to this group, or can read some of your private messages. Your other devices would be left without them.",
 };
 const LAST_COPY = "This device holds something that exists nowhere else, and would be lost.";
 /** The params that users type or paste. @type {Record<string, string>} */

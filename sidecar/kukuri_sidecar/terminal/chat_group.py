@@ -26,6 +26,7 @@ LOSSES = {
     "files": "no other holder is confirmed for some files (wait until a member is online)",
     "last_reader": "no other device could read the group (/invite somebody or /link a device first)",
     "last_admin": "the group would lose its last admin or its owner's key (the owner can /export that first)",
+    "last_key": "only this device has your key, or can read some of your private messages (/export the key)",
 }
 LEAST_ID_CHARS = 6  # Ours: a shorter word of hex digits, such as "ada", is more likely a name.
 WAIT_MS = 500  # On Windows, Ctrl-C is noticed only between calls.

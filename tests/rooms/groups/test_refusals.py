@@ -242,7 +242,7 @@ async def test_a_device_that_has_become_another_persons_owes_no_handover(town):
     ben = await guest(town, ada)
     link = await invitation(ben, role="device", private_messages=True)
     await send(ben, b"of his former person", person=ada.who)
-    await ben.call("group.remove", endpoint_id=ben.laptop.id, device_only=True)
+    await ben.call("group.remove", endpoint_id=ben.laptop.id, device_only=True, discard=True)
     await enter(ben, await invitation(ada, role="device"))
     heir = await enter(await start(town), link)
     assert await seen(heir) == "active"

@@ -123,3 +123,84 @@ def test_the_readers_are_the_devices_of_the_log():
     waiting = invited(ada)
     assert (losses.readers_of(keeper), losses.readers_of(waiting)) == (None, None)
     assert not losses.is_owners_device(waiting)
+
+
+SIBLING = MEMBER._replace(key=b"cem's laptop", has_key=False)
+
+
+@table(
+    "others, going, has_open_link, stays",
+    {
+        "only other people": ([GUEST], [], False, False),
+        "another device": ([GUEST, SIBLING], [], False, True),
+        "that device goes too": ([SIBLING], [SIBLING.key], False, False),
+        "the person goes": ([SIBLING], [MEMBER.person], True, False),
+        "an open link": ([], [], True, True),
+    },
+)
+def test_whether_a_person_stays(others, going, has_open_link, stays):
+    siblings = losses.siblings_of(MEMBER, others, going)
+    assert losses.stays(MEMBER, siblings, going, has_open_link=has_open_link) == stays
+
+
+def flags(names, true):
+    return {name: name in true.split() for name in names.split()}
+
+
+@table(
+    "sibling, true, is_safe",
+    {
+        "a linked device lacks it": (SIBLING, "", False),
+        "a device that has it": (SIBLING._replace(has_key=True), "", True),
+        "exported": (SIBLING, "is_exported", True),
+        "we have joined with it": (SIBLING, "came_by_key", True),
+        "in the account": (SIBLING, "is_in_account", True),
+    },
+)
+def test_where_a_persons_key_is_safe(sibling, true, is_safe):
+    assert losses.is_key_safe([sibling], **flags("is_exported came_by_key is_in_account", true)) == is_safe
+
+
+@table(
+    "true, reads_all",
+    {
+        "by a plain link": ("", False),
+        "the first device": ("is_first", True),
+        "handed over": ("has_handover", True),
+        "by the account": ("account_hands_over", True),
+        "by the account, and still waiting": ("account_hands_over awaits_handover", False),
+    },
+)
+def test_which_device_reads_all_private_messages(true, reads_all):
+    names = "is_first has_handover account_hands_over awaits_handover"
+    assert losses.reads_all(**flags(names, true)) == reads_all
+
+
+@table(
+    "true, has_reader",
+    {
+        "only for this device": ("is_of_person", False),
+        "also for another": ("is_of_person knew_sibling knew_removal", True),
+        "for a key that is safe": ("is_of_person is_key_safe", True),
+        "not for the key after a removal": ("is_of_person is_key_safe knew_removal", False),
+        "for an earlier person": ("knew_sibling is_key_safe", False),
+    },
+)
+def test_who_else_reads_a_private_message(true, has_reader):
+    names = "is_of_person knew_sibling is_key_safe knew_removal"
+    assert losses.has_other_reader(**flags(names, true)) == has_reader
+
+
+@table(
+    "own, true, lost",
+    {
+        "the last key": (MEMBER, "", [losses.LAST_KEY]),
+        "the key is safe": (MEMBER, "is_key_safe", []),
+        "this device lacks the key": (SIBLING, "", []),
+        "the owner's key has its own reason": (OWNER, "", []),
+        "messages": (OWNER, "has_last_messages", [losses.PRIVATE_MESSAGES]),
+        "both": (MEMBER, "has_last_messages", [losses.LAST_KEY, losses.PRIVATE_MESSAGES]),
+    },
+)
+def test_what_a_person_loses(own, true, lost):
+    assert losses.of_person(own, **flags("is_key_safe has_last_messages", true)) == lost

@@ -121,6 +121,7 @@ export const en = {
       files: "No other holder is confirmed for some files on this device. To keep them, wait until somebody else is online.",
       last_reader: "No other device can read this group, so all that is in it will be lost.",
       last_admin: "Only this device can run the group. To keep that possible, first export your key or link another device.",
+      last_key: "Only this device has your key, or can read some of your private messages. To keep the key for your other devices, first export it.",
     },
     otherLoss: "Something that only this device has will be lost.",
     stay: "Stay",

@@ -18,6 +18,15 @@ class Keys:
         persons = {(bytes(room), bytes(person))}
         return self._are_elsewhere(persons, False) or self._are_elsewhere(persons, await self.is_home_sent())
 
+    def has(self, room: bytes, person: bytes) -> bool:
+        """Return whether the account has this person's key, if only here. Leaving a group keeps that copy."""
+        keys = self._driver.ledger.keys.values()
+        return any(one.room == room and one.value[:ID_BYTES] == person for one in keys)
+
+    def hands_to(self, device: bytes) -> bool:
+        """Return whether a device is in the account, and that passes private messages on."""
+        return self._driver.ledger.private_messages and device in self._driver.home.group.roster.active
+
     async def is_home_sent(self) -> bool:
         """Wait up to 2 s for a neighbour to take what this device has written to the home."""
         return await self._driver.home.topic.would_hand_over()

@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 class Conversations:
     """Call ``update`` when the log or the keys may have changed.
 
-    ``notes`` are saved in the log's file. Each is the id of a link that has promised a handover, or that of
-    a device's grant that has got one.
+    ``notes`` are saved in the log's file. Each is the id of a link that has promised a handover, that of
+    a device's grant that has got one, or the public key of a person whose key the host has exported.
     """
 
     def __init__(
@@ -67,6 +67,17 @@ class Conversations:
         if self._file and (trouble := await self._writer.call(self._file.append, [NOTE + link])):
             raise StorageError(f"no link was made, as {trouble}", operation="write")
         self.notes.append(link)
+
+    async def note_export(self, person: bytes) -> None:
+        """Remember that the host has a person's key. If the disk fails, a later leave asks for it again."""
+        if not self.is_exported(person):
+            self.notes.append(person)
+            if self._file:
+                await self._writer.call(self._file.append, [NOTE + person])
+
+    def is_exported(self, person: bytes) -> bool:
+        """Return whether ``note_export`` has been called for a person."""
+        return person in self.notes
 
     async def secure(self) -> None:
         """Make the stored messages readable without the person's key. Raises StorageError."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Iterator
+from functools import partial
 
 import anyio
 
@@ -17,6 +18,7 @@ from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.private import has_no_device
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.rooms.history.steps import PAUSE_S, Background, Steps
+from kukuri_sidecar.rooms.history.store import HistoryStore
 from kukuri_sidecar.rooms.history.topic_history import TopicHistory
 from kukuri_sidecar.rooms.replication.follower import Follower
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
@@ -43,7 +45,7 @@ class Opener:
         self._view = b""
         self._done = self._unsaved_rows = 0
         self._work = Background(history)
-        history.opener, access.saved_secrets = self, self._saved
+        history.opener, access.saved_secrets = self, partial(_saved, history.store, group)
 
     def is_before(self, arrival: int) -> bool:
         """Return whether it is at work, and has not finished with the entries up to ``arrival``."""
@@ -57,8 +59,7 @@ class Opener:
         if (view := self._present_view()) != self._view or self._rows is None:
             saved, store = self._store.secrets.get(_PROGRESS) or b"", self._store
             self._view = view
-            for number, later in decode_handover(store.secrets.get(_EARLIER) or b"").items():
-                self._access.earlier_persons[number[:ID_BYTES]] = later
+            use_saved_secrets(store, self._group, self._access)
             self._work.stop()
             self._done = int.from_bytes(saved[len(view) :]) if saved.startswith(view) else 0
             self._rows = Follower(
@@ -160,11 +161,19 @@ class Opener:
             entries = {one + EARLIER_PERSON: ours for one, ours in persons.items()}
             self._store.secrets.unsaved[_EARLIER] = encode_handover(entries)
 
-    def _saved(self, envelope: Envelope) -> Iterator[bytes]:
-        number = position_of(envelope)[TIME_BYTES:]
-        if (masked := self._store.secrets.get(number)) and len(masked) == KEY_BYTES:
-            for device in (self._group.device, *self._group.keyring.former):
-                yield _masked(masked, number, device)
+
+def use_saved_secrets(store: HistoryStore, group: Group, access: GroupAccess) -> None:
+    """Let an access open the messages whose secrets a history has saved."""
+    access.saved_secrets = partial(_saved, store, group)
+    for number, later in decode_handover(store.secrets.get(_EARLIER) or b"").items():
+        access.earlier_persons[number[:ID_BYTES]] = later
+
+
+def _saved(store: HistoryStore, group: Group, envelope: Envelope) -> Iterator[bytes]:
+    number = position_of(envelope)[TIME_BYTES:]
+    if (masked := store.secrets.get(number)) and len(masked) == KEY_BYTES:
+        for device in (group.device, *group.keyring.former):
+            yield _masked(masked, number, device)
 
 
 def _masked(secret: bytes, number: bytes, device: SecretKey) -> bytes:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import NamedTuple
 
@@ -71,15 +72,10 @@ async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: Topi
         has_content |= store.size_bytes > 0 or not store.is_readable
 
     stores = Stores(access, 0, 0, b"")
-    if _exists(profile, history_file):
-        limits = trace.history or HistoryLimits.forever(1)
-        history = HistoryStore(Database(writer, history_file, ledger.SCHEMA), limits, context.wall_ms)
-        try:
-            history.load()
+    async with stored_history(groups, profile, trace) as history:
+        if history is not None:
             await look(history, partial(history.written_by, devices))
             stores = stores._replace(last_message=history.last, floor=history.floor(Kind.MESSAGE))
-        finally:
-            await _close(history.database)
     if _exists(profile, state_file):
         state = StateStore(Database(writer, state_file, merge.SCHEMA), access, context.wall_ms, Layouts())
         try:
@@ -90,6 +86,24 @@ async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: Topi
         finally:
             await _close(state.database)
     return Stored(unjoined, has_unsent, has_content, stores)
+
+
+@asynccontextmanager
+async def stored_history(
+    groups: Groups, profile: Profile, trace: Trace
+) -> AsyncIterator[HistoryStore | None]:
+    """Open the history for reading, if there is one."""
+    name = files.file_name(TopicId.from_hex(trace.topic_id), trace.is_private)
+    if not _exists(profile, name):
+        yield None
+        return
+    database = Database(groups.history.disk.writer, name, ledger.SCHEMA)
+    history = HistoryStore(database, trace.history or HistoryLimits.forever(1), groups.context.wall_ms)
+    try:
+        history.load()
+        yield history
+    finally:
+        await _close(database)
 
 
 def _exists(profile: Profile, name: str) -> bool:
