@@ -132,7 +132,7 @@ export interface AccountJoinParams {
 
 /** Params of `account.leave`. */
 export interface AccountLeaveParams {
-  /** true: leave even if that loses something, instead of failing with `last_copy`. Default: false. */
+  /** true: go on even if that loses something, instead of failing with `last_copy`. Default: false. */
   discard?: boolean;
   /** true: change nothing, and return the result as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
@@ -144,8 +144,8 @@ export interface AccountLeaveResult {
   note: string | null;
   /** What the user should know, one item for each matter. */
   notes: Array<ResultNote>;
-  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. */
-  reasons: Array<"files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
+  /** What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. */
+  reasons: Array<"files" | "keeper_files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
 }
 
 /** Params of `account.link`. */
@@ -1328,7 +1328,7 @@ export interface GroupRemoveParams {
   device_only?: boolean;
   /** true: also hide the person's messages and personal keys, and those that arrive later, until `group.unhide`. Only an admin can, also for somebody who has gone, but not with `device_only`. Default: false. */
   hide_messages?: boolean;
-  /** true: leave even if that loses something, instead of failing with `last_copy`. Default: false. */
+  /** true: go on even if that loses something, instead of failing with `last_copy`. Default: false. */
   discard?: boolean;
   /** true: change nothing, and return the result as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
@@ -1340,8 +1340,8 @@ export interface GroupRemoveResult {
   note: string | null;
   /** What the user should know, one item for each matter. */
   notes: Array<ResultNote>;
-  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. */
-  reasons: Array<"files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
+  /** What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. */
+  reasons: Array<"files" | "keeper_files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
 }
 
 /** Params of `group.replaced`. */
@@ -3411,7 +3411,7 @@ export interface TopicLeaveParams {
   remove_blobs?: boolean;
   /** For an application with several windows: close the topic's cursors whose names begin with this prefix, and leave the topic only if no other cursor is open. null: leave in any case. Default: null. */
   cursor_prefix?: string | null;
-  /** true: leave even if that loses something, instead of failing with `last_copy`. Default: false. */
+  /** true: go on even if that loses something, instead of failing with `last_copy`. Default: false. */
   discard?: boolean;
   /** true: change nothing, and return the result as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
@@ -3421,8 +3421,8 @@ export interface TopicLeaveParams {
 export interface TopicLeaveResult {
   /** `left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
-  /** What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. */
-  reasons: Array<"files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
+  /** What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. */
+  reasons: Array<"files" | "keeper_files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
   /** A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key. */
   note?: string;
   /** The items of `note`, and absent with it. */
@@ -3976,7 +3976,7 @@ export interface ErrorDetails {
   duplicate_message: { message_id: string; [other: string]: unknown };
   access_mismatch: { access: string; [other: string]: unknown };
   unknown_message: { [other: string]: unknown };
-  last_copy: { reasons: Array<"unsent" | "files" | "last_reader" | "last_admin" | "last_key">; [other: string]: unknown };
+  last_copy: { reasons: Array<"unsent" | "files" | "last_reader" | "last_admin" | "last_key" | "keeper_files">; tickets?: Array<string>; [other: string]: unknown };
   move_incomplete: { topic_ids: Array<string>; [other: string]: unknown };
   member_absent: { reason: string; [other: string]: unknown };
   no_handler: { [other: string]: unknown };

@@ -141,7 +141,7 @@ class AccountJoinParams(TypedDict, total=False):
 class AccountLeaveParams(TypedDict, total=False):
     """Params of `account.leave`."""
     discard: bool
-    """true: leave even if that loses something, instead of failing with `last_copy`."""
+    """true: go on even if that loses something, instead of failing with `last_copy`."""
     dry_run: bool
     """true: change nothing, and return the result as far as it is known within 2 s."""
 
@@ -151,8 +151,8 @@ class AccountLeaveResult(TypedDict, total=False):
     """Names the groups whose person's key is not stored here, and the links that end."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
-    reasons: Required[list[Literal["files", "last_admin", "last_key", "last_reader", "unsent"]]]
-    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays."""
+    reasons: Required[list[Literal["files", "keeper_files", "last_admin", "last_key", "last_reader", "unsent"]]]
+    """What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed."""
 
 class AccountLinkParams(TypedDict, total=False):
     """Params of `account.link`."""
@@ -1232,7 +1232,7 @@ class GroupRemoveParams(TypedDict, total=False):
     hide_messages: bool
     """true: also hide the person's messages and personal keys, and those that arrive later, until `group.unhide`. Only an admin can, also for somebody who has gone, but not with `device_only`."""
     discard: bool
-    """true: leave even if that loses something, instead of failing with `last_copy`."""
+    """true: go on even if that loses something, instead of failing with `last_copy`."""
     dry_run: bool
     """true: change nothing, and return the result as far as it is known within 2 s."""
 
@@ -1242,8 +1242,8 @@ class GroupRemoveResult(TypedDict, total=False):
     """The messages of `notes` in one text; null: there are none."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
-    reasons: Required[list[Literal["files", "last_admin", "last_key", "last_reader", "unsent"]]]
-    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays."""
+    reasons: Required[list[Literal["files", "keeper_files", "last_admin", "last_key", "last_reader", "unsent"]]]
+    """What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed."""
 
 class GroupReplacedParams(TypedDict, total=False):
     """Params of `group.replaced`."""
@@ -3166,7 +3166,7 @@ class TopicLeaveParams(TypedDict, total=False):
     cursor_prefix: str | None
     """For an application with several windows: close the topic's cursors whose names begin with this prefix, and leave the topic only if no other cursor is open. null: leave in any case."""
     discard: bool
-    """true: leave even if that loses something, instead of failing with `last_copy`."""
+    """true: go on even if that loses something, instead of failing with `last_copy`."""
     dry_run: bool
     """true: change nothing, and return the result as far as it is known within 2 s."""
 
@@ -3174,8 +3174,8 @@ class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
     """`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run."""
-    reasons: Required[list[Literal["files", "last_admin", "last_key", "last_reader", "unsent"]]]
-    """What leaving loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays."""
+    reasons: Required[list[Literal["files", "keeper_files", "last_admin", "last_key", "last_reader", "unsent"]]]
+    """What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed."""
     note: str
     """A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key."""
     notes: list[ResultNote]

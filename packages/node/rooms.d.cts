@@ -159,7 +159,7 @@ export interface RemoveOptions {
   deviceOnly?: boolean;
   /** Also hides all that the person wrote, even if they have already gone. Not with `deviceOnly`. */
   hideMessages?: boolean;
-  /** Removes oneself even if that loses a last copy. */
+  /** Removes oneself or a keeper even if that loses a last copy. */
   discard?: boolean;
 }
 

@@ -52,13 +52,14 @@ const BY_RULING = {
   admins_only: "Only admins can post in this group.",
   read_only: "An admin has turned off writing for you in this group.",
 };
-/** What a leave would lose. @type {Record<string, string>} */
+/** What a leave or a keeper's removal would lose. @type {Record<string, string>} */
 const BY_REASON = {
   unsent: "Some of what you wrote has not reached anybody else yet, and would be lost.",
   files: "No other holder is confirmed for some files on this device, so they could be lost.",
   last_reader: "No other device can read this group, so its content would be lost.",
   last_admin: "Nobody else could take your place in running this group.",
   last_key: "Only this device has your key to this group, or can read some of your private messages. Your other devices would be left without them.",
+  keeper_files: "Only this keeper has some files of people who have gone. Download them first, or they would be lost.",
 };
 const LAST_COPY = "This device holds something that exists nowhere else, and would be lost.";
 /** The params that users type or paste. @type {Record<string, string>} */

@@ -94,8 +94,8 @@ test("an unsent message is refused in words for the user, and kept", LIMIT, asyn
   const error = await room.leave().then(assert.fail, (refusal) => refusal);
   assert.deepEqual([error.kind, error.details.reasons, await room.count()], ["last_copy", ["unsent"], 1]);
   assert.match(userMessage(error), /^Some of what you wrote has not reached anybody/);
-  const texts = [["last_reader"], ["last_admin"], ["last_key"], ["a later one"], []].map((reasons) => userMessage({ kind: "last_copy", details: { reasons } }));
-  assert.equal(new Set(texts).size, 4);
+  const texts = [["last_reader"], ["last_admin"], ["last_key"], ["keeper_files"], ["a later one"], []].map((reasons) => userMessage({ kind: "last_copy", details: { reasons } }));
+  assert.equal(new Set(texts).size, 5);
   await room.leave({ discard: true });
 });
 

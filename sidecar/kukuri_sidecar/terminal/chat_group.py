@@ -27,6 +27,7 @@ LOSSES = {
     "last_reader": "no other device could read the group (/invite somebody or /link a device first)",
     "last_admin": "the group would lose its last admin or its owner's key (the owner can /export that first)",
     "last_key": "only this device has your key, or can read some of your private messages (/export the key)",
+    "keeper_files": "only it holds some files of people who have gone (fetch them in an app first)",
 }
 LEAST_ID_CHARS = 6  # Ours: a shorter word of hex digits, such as "ada", is more likely a name.
 WAIT_MS = 500  # On Windows, Ctrl-C is noticed only between calls.
@@ -312,7 +313,9 @@ class ChatGroup:
                 raise
             self._asked = whom
             losses = "; ".join(LOSSES[one] for one in error.details["reasons"])
-            raise UnusableInput(f"you have not left: {losses}; type this again to leave anyway") from None
+            is_keeper = whom in members["keepers"]
+            outcome, verb = ("the keeper stays", "remove it") if is_keeper else ("you have not left", "leave")
+            raise UnusableInput(f"{outcome}: {losses}; type this again to {verb} anyway") from None
         if done["note"]:
             self._say(done["note"], "")
 

@@ -1,12 +1,17 @@
 """Why a leave is refused (docs/reference/topics.md#leaving and docs/reference/groups.md#leaving)."""
 
+from typing import get_args
+
 import pytest
 
 from kits.group_kit import admitted, founded, invited, level
 from kits.named_rows import table
+from kukuri_sidecar.common_types import LossReason
 from kukuri_sidecar.errors import LastCopy
+from kukuri_sidecar.proto.file_handover import is_orphan
 from kukuri_sidecar.rooms.leaving import losses
 from kukuri_sidecar.rooms.leaving.losses import LAST_ADMIN, LAST_READER, OWNERS_KEY, Reader
+from kukuri_sidecar.terminal import chat_group
 
 OWNER = Reader(b"desktop", b"ada", is_owner=True, is_admin=True, has_key=True)
 RECOVERED = OWNER._replace(key=b"laptop")
@@ -204,3 +209,36 @@ def test_who_else_reads_a_private_message(true, has_reader):
 )
 def test_what_a_person_loses(own, true, lost):
     assert losses.of_person(own, **flags("is_key_safe has_last_messages", true)) == lost
+
+
+@table(
+    "is_here, are_adders_in, counts",
+    {
+        "its adder has gone": (False, [False], True),
+        "this device has it": (True, [False], False),
+        "its adder is in the group": (False, [True], False),
+        "one of two adders is": (False, [False, True], False),
+    },
+)
+def test_which_files_may_depend_on_a_keeper(is_here, are_adders_in, counts):
+    assert is_orphan(is_here=is_here, are_adders_in=are_adders_in) == counts
+
+
+@table(
+    "tickets, insists, lost",
+    {
+        "it has none alone": ([], False, []),
+        "it has one": (["blob"], False, None),
+        "the host insists": (["blob"], True, [losses.KEEPERS_FILES]),
+    },
+)
+def test_what_a_keepers_removal_loses(tickets, insists, lost):
+    if lost is None:
+        with pytest.raises(LastCopy, match="not removed"):
+            losses.of_keeper(tickets, insists=insists)
+    else:
+        assert losses.of_keeper(tickets, insists=insists) == lost
+
+
+def test_the_terminal_has_words_for_each_reason():
+    assert set(chat_group.LOSSES) == set(get_args(LossReason))

@@ -526,7 +526,8 @@ class AsyncRoom(RoomBase):
         """Remove a keeper, or a person by its id or that of a device. Return a warning in English, or None.
 
         With ``device_only``, the person's other devices stay. ``hide_messages`` also hides all that the
-        person wrote, even after an earlier removal. Removing oneself takes ``discard`` as ``leave`` does.
+        person wrote, even after an earlier removal. Removing oneself or a keeper can fail with
+        ``last_copy``, and takes ``discard`` as ``leave`` does.
         """
         return await self._node._run(self._state.group.remove(whom, device_only, hide_messages, discard))
 

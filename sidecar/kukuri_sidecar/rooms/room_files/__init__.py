@@ -13,5 +13,5 @@
 - ``handovers.py`` has the work in each room with files. Its ``handover.py`` asks the ``holders.py`` about the
   files that ``stakes.py`` chooses, and saves ``receipts.py``; ``unjoined.py`` reads those for a leave.
 - ``spares.py`` holds copies for members who ask.
-- ``at_risk.py`` says whether the removal of a keeper may lose files.
+- ``at_risk.py`` says whether the removal of a keeper may lose files, and ``only_kept.py`` asks which.
 """

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from kukuri_sidecar.node.topics.admission import is_entitled
 from kukuri_sidecar.proto.file_handover import File, Question
 from kukuri_sidecar.rooms.room_files.questions import asking
-from kukuri_sidecar.rooms.room_files.references import References
+from kukuri_sidecar.rooms.room_files.scanner import Scanner
 from kukuri_sidecar.rooms.room_files.shelves import Site
 from kukuri_sidecar.rooms.room_files.stakes import is_going, is_party
 from kukuri_sidecar.wire.ids import EndpointId
@@ -40,7 +40,7 @@ def holders_among(peers: Sequence[Peer], *, is_private: bool) -> tuple[list[Endp
 class Holders:
     """Implements the core's ``Around``. ``going`` has the devices and persons that leave together with us."""
 
-    def __init__(self, site: Site, room: References) -> None:
+    def __init__(self, site: Site, room: Scanner) -> None:
         self.going: Collection[bytes] = ()
         self._site, self._room = site, room
 
