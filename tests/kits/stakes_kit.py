@@ -19,7 +19,7 @@ PUBLIC = {"topics": ("",), "added_in": ("",), "audiences": ("public",)}
 class Roster(TopicAccess):
     """A group as Ada sees it. ``now`` has the devices that have come to belong to another person."""
 
-    is_admitted, own_persons = True, (ADA,)
+    is_admitted, has_persons, own_persons = True, True, (ADA,)
 
     def __init__(self, *, is_admitted=True, gone=(), now=None):
         self.is_admitted, self._gone = is_admitted, gone

@@ -28,6 +28,7 @@ from kits.stakes_kit import (
 )
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.rooms.room_files import stakes
+from kukuri_sidecar.rooms.room_files.adders import Adder
 from kukuri_sidecar.rooms.room_files.stakes import Leave, Naming, Stake
 from kukuri_sidecar.rooms.room_files.unjoined import Stores, is_lost
 from kukuri_sidecar.wire.access import TopicAccess
@@ -127,6 +128,32 @@ def test_the_receipts_on_which_a_leave_relies_without_asking(receipts, access, i
 def test_why_a_file_is_handed_over(uses, row, going, stake):
     leave = None if going is None else Leave(going, NOW_MS)
     assert stakes.stake_in(named(**row), held(**uses), ROOM, MEMBER, leave) == stake
+
+
+ADDER = Adder(LAPTOP, NOW_MS - HOUR_MS - 1, is_void=False)
+
+
+@table(
+    "uses, row, access, leave, counts",
+    {
+        "away, and our receipt is old": (SPARE, {}, MEMBER, {}, True),
+        "we have opened the file too": (SPARE | FETCHED, {}, MEMBER, {}, True),
+        "we have given it no receipt": (SPARE, {"adders": []}, MEMBER, {}, False),
+        "our receipt is an hour old": (SPARE, {}, MEMBER, {"now_ms": NOW_MS - 1}, False),
+        "the clock was set back": (SPARE, {}, MEMBER, {"now_ms": NOW_MS - 3 * HOUR_MS}, False),
+        "it has asked for a leave": (SPARE, {"adders": [ADDER._replace(is_void=True)]}, MEMBER, {}, False),
+        "it has gone": (SPARE, {}, Roster(gone=[LAPTOP]), {}, False),
+        "it goes with us": (SPARE, {}, MEMBER, {"going": [BEN]}, False),
+        "it can be asked": (SPARE, {}, MEMBER, {"connected": [LAPTOP]}, False),
+        "the room is no group": (SPARE, {}, TopicAccess(bytes(32)), {}, False),
+        "we have added the file too": (SPARE | ADDED, {}, MEMBER, {}, False),
+        "we have, with an earlier release": (SPARE | FETCHED, {"is_added": True}, MEMBER, {}, False),
+    },
+)
+def test_when_an_adder_counts_as_a_holder(uses, row, access, leave, counts):
+    file, leave = named(**{"adders": [ADDER]} | row), Leave((), NOW_MS)._replace(**leave)
+    assert stakes.is_with_adder(file, held(**uses), ROOM, access, leave) == counts
+    assert (stakes.stake_in(file, held(**uses), ROOM, access, leave) is None) == counts
 
 
 def offered(*, parties=None, access=MEMBER, is_for_leave=False, is_encrypted=False, **row):

@@ -45,6 +45,7 @@ SHARED = (
     "rooms.persistence.memory.Memory",
     "rooms.replication.saver.Saver._move_damaged",
     "rooms.replication.saver.Saver._remove",
+    "rooms.room_files.adders.Adders",
     "rooms.room_files.from_keeper._Copy",
     "rooms.room_files.index",
     "rooms.room_files.mentions",

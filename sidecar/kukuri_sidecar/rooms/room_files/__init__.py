@@ -12,6 +12,6 @@
   ``from_keeper.py`` lets ``blob.get`` use it.
 - ``handovers.py`` has the work in each room with files. Its ``handover.py`` asks the ``holders.py`` about the
   files that ``stakes.py`` chooses, and saves ``receipts.py``; ``unjoined.py`` reads those for a leave.
-- ``spares.py`` holds copies for members who ask.
+- ``spares.py`` holds copies for members who ask, and ``adders.py`` records who has asked.
 - ``at_risk.py`` says whether the removal of a keeper may lose files, and ``only_kept.py`` asks which.
 """

@@ -67,6 +67,7 @@ class Handovers:
         status = await self._spares.hold(topic, peer, name, hold.size if may_fetch else None)
         if status is Status.HELD and not topic.is_leaving and (handover := self.of(topic)):
             await handover.relied_on(blob_hash, peer, is_leaving=hold.is_leaving)
+            await handover.note_receipt(blob_hash, peer, is_leaving=hold.is_leaving)
         # A leave that begins later finds both the spare copy and the doubted receipt.
         return Status.DROPPED if topic.is_leaving or not topic.is_open else status
 

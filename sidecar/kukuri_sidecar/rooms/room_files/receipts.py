@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
-from kukuri_sidecar.proto.file_handover import Change
+from kukuri_sidecar.proto.file_handover import RECENT_MS, Change
 from kukuri_sidecar.wire.ids import BlobHash, EndpointId
 
-RECENT_MS = 3_600_000  # A leave relies on no older receipt.
 TABLE = (
     "TABLE IF NOT EXISTS receipts (room BLOB, hash BLOB, is_keeper INT, holder BLOB, at_ms INT, "
     "PRIMARY KEY (room, hash, is_keeper)) WITHOUT ROWID"

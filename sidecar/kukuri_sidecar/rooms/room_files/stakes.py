@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
-from kukuri_sidecar.proto.file_handover import File
+from kukuri_sidecar.proto.file_handover import File, counts_as_holder
 from kukuri_sidecar.proto.pins import PinKind
 from kukuri_sidecar.rooms.blobs.records import EVERYBODY, NO_TOPIC, Held
 from kukuri_sidecar.rooms.room_files.mentions import Named
@@ -30,6 +30,7 @@ class Leave(NamedTuple):
 
     going: Collection[bytes]
     now_ms: int
+    connected: Collection[EndpointId] = ()  # The members that can be asked.
 
 
 class Naming(NamedTuple):
@@ -68,12 +69,28 @@ def is_going(access: TopicAccess, going: Collection[bytes], device: EndpointId) 
     return device in going or access.person_of(device) in going
 
 
+def is_with_adder(named: Named, held: Held, topic: str, access: TopicAccess, leave: Leave) -> bool:
+    """Return whether a leave can rely on another device that has added a file. Two adders never do so."""
+    if held.has(topic, PinKind.HOSTS if named.is_added else PinKind.ADDED):
+        return False
+    return access.has_persons and any(
+        counts_as_holder(
+            is_in_group=not (access.has_gone(one.device) or is_going(access, leave.going, one.device)),
+            is_connected=one.device in leave.connected,
+            is_void=one.is_void,
+            receipt_age_ms=leave.now_ms - one.at_ms,
+        )
+        for one in named.adders
+    )
+
+
 def stake_in(named: Named, held: Held, topic: str, access: TopicAccess, leave: Leave | None) -> Stake | None:
     """Return None for a file that needs no work."""
     is_for_leave = False
     if leave and is_at_stake(held, topic, access, is_added=named.is_added):
         loses_holder = named.member is not None and is_going(access, leave.going, named.member.holder)
-        is_for_leave = loses_holder or not is_settled(named, access, leave.now_ms)
+        lacks_receipt = loses_holder or not is_settled(named, access, leave.now_ms)
+        is_for_leave = lacks_receipt and not is_with_adder(named, held, topic, access, leave)
     stake = Stake(is_owed(held, topic, is_written=named.is_written), is_for_leave)
     return stake if is_for_leave or (stake.is_owed and not named.member) else None
 

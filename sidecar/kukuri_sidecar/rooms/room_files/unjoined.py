@@ -10,7 +10,7 @@ from kukuri_sidecar.rooms.blobs.store import Store
 from kukuri_sidecar.rooms.room_files.index import Index
 from kukuri_sidecar.rooms.room_files.mentions import Mentions, Named
 from kukuri_sidecar.rooms.room_files.scanner import Cursors
-from kukuri_sidecar.rooms.room_files.stakes import is_at_stake, is_settled
+from kukuri_sidecar.rooms.room_files.stakes import Leave, is_at_stake, is_settled, is_with_adder
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.room_files import ENTRY, MESSAGE
@@ -50,5 +50,8 @@ def is_lost(
         return False
     was_followed = any(cursors.values())
     is_added = named.is_added if named else not was_followed
-    is_safe = named is not None and is_settled(named, stores.access, now_ms)
+    is_safe = named is not None and (
+        is_settled(named, stores.access, now_ms)
+        or is_with_adder(named, held, topic, stores.access, Leave((), now_ms))
+    )
     return not is_safe and is_at_stake(held, topic, stores.access, is_added=is_added)
