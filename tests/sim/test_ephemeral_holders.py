@@ -91,3 +91,17 @@ async def test_a_visitor_does_not_take_over_a_leavers_entries(town):
     await leaves(ben)
     await sleep(10)
     assert await refusal(cem) == ["unsent"]
+
+
+@in_town
+async def test_a_visitor_does_not_count_as_the_holder_of_a_file_that_it_has_added(town):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    visitor = await visitor_of(town, ada)
+    await away(ada)
+    await share(visitor)
+    assert await is_sent(visitor)
+    await away(visitor, ben)
+    await sleep(3_700)
+    await back(ben)
+    assert await refusal(ben) == ["files"]
