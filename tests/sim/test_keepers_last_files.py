@@ -57,6 +57,18 @@ async def test_the_removal_is_refused_until_the_file_is_fetched(town, shares):
 
 
 @in_town
+async def test_the_device_that_has_fetched_the_file_hands_it_over_at_its_own_leave(town):
+    ada, file, keeper = await left_with_keepers(town)
+    assert await opens(ada, file)
+    await succeeds(ada, **removing(keeper))
+    cem = await member(town, ada)
+    await ada.call("group.export")
+    await succeeds(ada)
+    await away(ada)
+    assert await opens(cem, file)
+
+
+@in_town
 async def test_discard_insists_and_loses_the_file(town):
     ada, file, keeper = await left_with_keepers(town)
     assert (await ada.call(**removing(keeper), discard=True))["reasons"] == ["keeper_files"]

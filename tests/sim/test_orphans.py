@@ -5,8 +5,18 @@ from asyncio import sleep
 import pytest
 
 from kits.named_rows import table
+from kukuri_sidecar.errors import LastCopy
 from sim.family import count, founder, guest, send
-from sim.leavers import SITUATIONS, WRITES, leaves, private_room, refusal, restart, with_keeper
+from sim.leavers import (
+    SITUATIONS,
+    WRITES,
+    leaves,
+    private_room,
+    refusal,
+    restart,
+    restart_without_the_topic,
+    with_keeper,
+)
 from sim.safe_files import away, back, is_sent, opens, share
 from sim.town.town import in_town
 
@@ -184,3 +194,38 @@ async def test_a_member_whose_leave_was_refused_counts_as_before(town):
     assert not history.exchange.orphaned
     await away(ada)
     await leaves(ben)
+
+
+@pytest.mark.parametrize("what", WRITES)
+@in_town
+async def test_a_room_takes_over_what_a_leaver_held_for_an_earlier_one(town, what):
+    cem, ben, dee = await private_room(town, 3)
+    await away(dee)
+    await WRITES[what](ben)
+    await leaves(ben)
+    await back(dee)
+    await leaves(cem)
+    assert await refusal(dee) == ["unsent"]
+    await restart_without_the_topic(dee)
+    assert await refusal(dee) == ["unsent"]
+
+
+@in_town
+async def test_a_room_takes_over_nothing_from_a_leaver_that_has_only_read(town):
+    ada, ben, cem = await private_room(town, 3)
+    await send(ada, {})
+    await away(ada)
+    await leaves(ben)
+    await leaves(cem)
+
+
+@in_town
+async def test_the_last_reader_first_asks_the_keeper_for_content(town):
+    ben, ada, _ = await with_keeper(town)
+    await away(ada)
+    await send(ben, {})
+    await leaves(ben)
+    await ada.laptop.start()
+    with pytest.raises(LastCopy) as caught:
+        await ada.call("topic.leave")
+    assert caught.value.details["reasons"] == ["last_reader"]

@@ -212,16 +212,15 @@ def test_what_a_person_loses(own, true, lost):
 
 
 @table(
-    "is_here, are_adders_in, counts",
+    "are_adders_in, counts",
     {
-        "its adder has gone": (False, [False], True),
-        "this device has it": (True, [False], False),
-        "its adder is in the group": (False, [True], False),
-        "one of two adders is": (False, [False, True], False),
+        "its adder has gone": ([False], True),
+        "its adder is in": ([True], False),
+        "one of two adders is in": ([False, True], False),
     },
 )
-def test_which_files_may_depend_on_a_keeper(is_here, are_adders_in, counts):
-    assert is_orphan(is_here=is_here, are_adders_in=are_adders_in) == counts
+def test_which_files_may_depend_on_a_keeper(are_adders_in, counts):
+    assert is_orphan(are_adders_in=are_adders_in) == counts
 
 
 @table(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Container
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import NamedTuple
@@ -72,13 +72,15 @@ async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: Topi
     async def look(
         store: HistoryStore | StateStore,
         read_own: Callable[[int, int], OwnRows],
-        read_by: Callable[[frozenset[bytes], int, int], OwnRows],
+        read_by: Callable[[Container[bytes], int, int], OwnRows],
     ) -> None:
         nonlocal has_unsent, has_content
         saved = orphans.Saved.decode(store.saved_orphans())
         has_unsent = has_unsent or await lacks(store.last, read_own, *store.saved_sent())
-        if not has_unsent and (authors := orphans.authors_of(access, saved.leavers)):
-            has_unsent = await lacks(store.last, partial(read_by, authors), *saved.proof_for(authors))
+        authors = orphans.authors_of(access, saved.leavers)
+        if not has_unsent and (authors or saved.until):
+            read = partial(orphans.rows_of, read_by, authors, saved.until)
+            has_unsent = await lacks(store.last, read, *saved.proof_for(authors))
         has_unsent |= not store.is_readable
         has_content |= store.size_bytes > 0 or not store.is_readable
 

@@ -11,7 +11,6 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.askers import PROOF_NUMBERS, Asker
 from kukuri_sidecar.proto.history.exchange import HistoryExchange, HistoryMessage
 from kukuri_sidecar.proto.history.handover import ASK_AGAIN_S
-from kukuri_sidecar.proto.history.store import END
 from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import Outline, Survey
@@ -25,6 +24,11 @@ def says_leaving(message: HistoryMessage) -> bool:
 def asks_as_leaver(message: HistoryMessage) -> bool:
     """Return whether this is a question that only a leave asks."""
     return isinstance(message, Survey) and Asker.LEAVE.owns(message.number)
+
+
+def hands_over(message: HistoryMessage) -> bool:
+    """Return whether a leaver's question is about its entries, and does not only tell of the leave."""
+    return isinstance(message, Survey) and message.low < message.high
 
 
 class Leavers:
@@ -44,7 +48,7 @@ class Leavers:
         asked = [peer for peer, one in exchange.partners.items() if one.has_history and topic.is_member(peer)]
         self._number, self._answers = Asker.LEAVE.first_number(topic.context.rng), {}
         for peer in asked:
-            self._send(peer, Survey(topic.topic_id, self._number, exchange.KINDS[0], b"", END))
+            self._send(peer, Survey(topic.topic_id, self._number, exchange.KINDS[0], b"", b""))
         rtt_s = max(map(exchange.lines.rtt_s, asked), default=0.0)
         with anyio.move_on_after(patience_s(ASK_AGAIN_S, rtt_s, 2)):
             await self._news.until(lambda: all(peer in self._answers for peer in asked))

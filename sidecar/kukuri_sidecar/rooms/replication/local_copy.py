@@ -14,7 +14,7 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.exchange import HistoryExchange, HistoryMessage, Synced
 from kukuri_sidecar.proto.patience import poll_pause_s
 from kukuri_sidecar.rooms.replication.catch_up import CatchUp
-from kukuri_sidecar.rooms.replication.leavers import Leavers, asks_as_leaver
+from kukuri_sidecar.rooms.replication.leavers import Leavers, asks_as_leaver, hands_over
 from kukuri_sidecar.rooms.replication.orphans import Orphans
 from kukuri_sidecar.rooms.replication.saver import Saver
 from kukuri_sidecar.rooms.replication.sql_store import SqlStore
@@ -72,6 +72,7 @@ class LocalCopy(ABC):
     def take_proof(self, peer: EndpointId, message: HistoryMessage) -> bool:
         """Return whether a frame belongs to a proof or a leave, and so not to the exchange."""
         if self.topic.keys and asks_as_leaver(message) and peer in self.exchange.partners:
+            self.orphans.take_over(peer, is_asked=hands_over(message))
             for one in self.proofs:
                 one.heard_leaving(peer)
         return any([*(one.take(peer, message) for one in self.proofs), self.leavers.take(peer, message)])

@@ -1,8 +1,12 @@
-"""Knows whether other devices hold the entries of those that have left, as these relied on us."""
+"""Knows whether other devices hold the entries for which those that have left relied on us.
+
+In a group, these are the entries that they wrote, as the log names them all. A private room hears only of
+its neighbours' leaves, and a leaver may hold the entries of earlier ones. So there it is all that we had.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from math import inf
 
 import anyio
@@ -21,12 +25,13 @@ STAYED_S = 60.0  # Ours: three times what a leave waits. A leaver that is here a
 
 
 class Saved(Struct, array_like=True):
-    """Others hold all entries up to the arrival number ``sent`` of the authors with this ``digest``."""
+    """Others hold the orphans up to the arrival number ``sent``, if their authors have this ``digest``."""
 
     leavers: tuple[bytes, ...] = ()  # They have told us that they are leaving, the latest last.
     digest: bytes = b""
     sent: int = 0
     holders: bytes = b""
+    until: int = 0  # Up to this arrival number, the entries of all authors are orphans.
 
     @classmethod
     def decode(cls, saved: bytes) -> Saved:
@@ -51,6 +56,25 @@ def authors_of(access: TopicAccess, leavers: Iterable[bytes]) -> frozenset[bytes
     return access.left().union(one for one in unlogged if access.person_of(one) not in access.hidden)
 
 
+class _Everybody:
+    def __contains__(self, author: object) -> bool:
+        return True
+
+
+def rows_of(
+    read_by: Callable[[Container[bytes], int, int], OwnRows],
+    authors: frozenset[bytes],
+    until: int,
+    after: int,
+    limit: int,
+) -> OwnRows:
+    """Look for orphans among the next entries: those of ``authors``, and all up to ``until``."""
+    if after >= until:
+        return read_by(authors, after, limit)
+    rows, reached = read_by(_Everybody(), after, limit)
+    return [one for one in rows if one[0] <= until], min(reached, until)
+
+
 class Orphans(Unsent):
     """Does nothing while nobody has left."""
 
@@ -60,12 +84,13 @@ class Orphans(Unsent):
         known = Saved.decode(saved)
         self._leavers = dict.fromkeys(known.leavers, -inf)  # Each with the time at which it has said so.
         self._authors = copy.exchange.orphaned = _authors_in(copy, self._leavers)
+        self._until = copy.exchange.orphaned_until = known.until
         super().__init__(copy, *known.proof_for(self._authors), ask)
 
     async def exists(self) -> bool:
         """Return whether an entry of a device that has left may be on this device alone."""
         self.access_changed()
-        return bool(self._authors) and await super().exists()
+        return bool(self._authors or self._until) and await super().exists()
 
     def access_changed(self) -> None:
         """Compare everything again if a further device has left."""
@@ -80,26 +105,30 @@ class Orphans(Unsent):
             self.look()
         super().access_changed()
 
-    def heard_leaving(self, peer: EndpointId) -> None:
-        """Also take over the peer's entries."""
-        topic = self._copy.topic
-        if topic.access.name == "private" and not topic.is_keeper(peer):
-            is_new = self._leavers.pop(peer, None) is None
-            self._leavers[peer] = anyio.current_time()
-            if len(self._leavers) > MAX_LEAVERS:
-                del self._leavers[next(iter(self._leavers))]
-            if is_new:
-                self.access_changed()
-                self._save()
-        super().heard_leaving(peer)
+    def take_over(self, peer: EndpointId, *, is_asked: bool) -> None:
+        """Answer for a leaver's entries, once it ``is_asked`` whether we hold them."""
+        topic, exchange = self._copy.topic, self._copy.exchange
+        if topic.access.name != "private" or topic.is_keeper(peer) or not (is_asked or peer in self._leavers):
+            return
+        is_new = self._leavers.pop(peer, None) is None
+        self._leavers[peer] = anyio.current_time()
+        if len(self._leavers) > MAX_LEAVERS:
+            del self._leavers[next(iter(self._leavers))]
+        if not topic.access.has_persons and self._until < exchange.store.last:
+            self._until = exchange.orphaned_until = exchange.store.last
+            self.forget()
+            self.look_anew()
+        if is_new:
+            self.access_changed()
+            self._save()
 
     def look(self) -> None:
         """Compare soon, if anybody has left."""
-        if self._authors:
+        if self._authors or self._until:
             super().look()
 
     def _rows(self, after: int, limit: int) -> OwnRows:
-        return self._copy.rows_by(self._authors, after, limit)
+        return rows_of(self._copy.rows_by, self._authors, self._until, after, limit)
 
     def _shown(self, peer: EndpointId, positions: set[bytes]) -> Iterable[float]:
         return ()
@@ -114,7 +143,7 @@ class Orphans(Unsent):
             self.access_changed()
 
     def _save(self) -> None:
-        proof = _digest(self._authors), self._sent, self._holders.encode(self._sent)
+        proof = _digest(self._authors), self._sent, self._holders.encode(self._sent), self._until
         self._copy.save_orphans(msgspec.msgpack.encode(Saved(tuple(map(bytes, self._leavers)), *proof)))
 
 

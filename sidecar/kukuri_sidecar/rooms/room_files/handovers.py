@@ -71,6 +71,11 @@ class Handovers:
         # A leave that begins later finds both the spare copy and the doubted receipt.
         return Status.DROPPED if topic.is_leaving or not topic.is_open else status
 
+    async def take_over(self, topic: Topic, keeper: EndpointId, name: bytes) -> None:
+        """Make a file that we have a spare copy, as the keeper that holds it is about to be removed."""
+        if await self._spares.hold(topic, keeper, name, None) is Status.HELD:
+            self.of(topic)
+
     async def _is_named_for(self, topic: Topic, peer: EndpointId, blob_hash: BlobHash) -> bool:
         """Any other answer about a private file would show a third member that we have received it."""
         followed = self._follow(topic)

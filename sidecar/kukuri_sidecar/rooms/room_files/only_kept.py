@@ -40,25 +40,31 @@ class _File(NamedTuple):
     is_received: bool  # It came in a private message, so a question would show its receiver to a keeper.
 
 
-async def only_at(files: RoomFiles, topic: Topic, keeper: EndpointId) -> list[str]:
-    """Return the tickets of up to ``MAX_TICKETS`` such files."""
+async def only_at(files: RoomFiles, topic: Topic, keeper: EndpointId, *, dry_run: bool) -> list[str]:
+    """Return the tickets of up to ``MAX_TICKETS`` such files.
+
+    Those that this device has become spare copies, so that its own leave hands them over.
+    """
     scanner = Scanner(topic)
     keepers, members = Holders(files.rooms, scanner).neighbors()
     if keeper not in keepers:
         return []
     search = _Search(files, topic, keeper, [one for one in keepers if one != keeper], members)
     with anyio.move_on_after(LONGEST_S):
-        orphans = iter(await _orphans(files, scanner))
+        lacking, here = await _orphans(files, scanner)
+        orphans = iter(lacking)
         async with anyio.create_task_group() as tasks:
             for _ in range(PARALLEL_OFFERS):
                 tasks.start_soon(search.check, orphans)
+            for name in () if dry_run else here:
+                await files.rooms.begin_handovers().take_over(topic, keeper, name)
     # Another call may have removed a holder meanwhile, counting on this keeper.
     outdated = (ticket for ticket, holder in search.elsewhere.items() if not topic.access.lets_in(holder))
     return [*search.lost, *outdated][:MAX_TICKETS]
 
 
-async def _orphans(files: RoomFiles, scanner: Scanner) -> list[_File]:
-    """Return the files that the group names and this device lacks, and whose adders have gone."""
+async def _orphans(files: RoomFiles, scanner: Scanner) -> tuple[list[_File], list[bytes]]:
+    """Of the group's files whose adders have gone, return those that we lack, and the names of the others."""
     latest: dict[bytes, tuple[bytes, list[_File]]] = {}  # by anchor, with the position
     scanner.attach()
     with anyio.move_on_after(READ_S):
@@ -75,11 +81,12 @@ async def _orphans(files: RoomFiles, scanner: Scanner) -> list[_File]:
         for one in named:
             references.setdefault(one.name, []).append(one)
     held, access = await _held(files, list(references)), scanner.topic.access
-    return [
-        min(some, key=lambda one: (one.parties is not None, one.is_received))
+    orphans = {
+        name: min(some, key=lambda one: (one.parties is not None, one.is_received))
         for name, some in references.items()
-        if is_orphan(is_here=name in held, are_adders_in=[access.lets_in(one.adder) for one in some])
-    ]
+        if is_orphan(are_adders_in=[access.lets_in(one.adder) for one in some])
+    }
+    return [one for name, one in orphans.items() if name not in held], [x for x in orphans if x in held]
 
 
 def _files_in(topic: Topic, found: Found) -> Iterator[_File]:
