@@ -1522,13 +1522,13 @@ export interface HistoryMessage {
   sort_time_ms?: number;
 }
 
-/** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. A private topic's first history is kept `forever`, unless the join or the invitation names a limit. */
+/** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. A private topic's first history is kept `forever`, unless the join or the invitation names a limit. A limit that both leave out is then at its maximum, and `topic.trimmed` says when it drops a message. */
 export interface HistoryParams {
-  /** Maximum age of a message, by its author's time. Default: 24. Default: null. */
+  /** Maximum age of a message, by its author's time. Default: 24; if private, 8,760. Default: null. */
   hours?: number | null;
-  /** Maximum number of messages. Default: 1,000. Default: null. */
+  /** Maximum number of messages. Default: 1,000; if private, 10,000. Default: null. */
   max_messages?: number | null;
-  /** Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. Default: 4 MiB, at most 64. With `forever` the default is 1 GiB, and a node without a profile keeps at most 64 MiB. Default: null. */
+  /** Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. Default: 4 MiB; if private, the maximum of 64. With `forever` the default is 1 GiB, and a node without a profile keeps at most 64 MiB. Default: null. */
   max_bytes?: number | null;
   /** true: no limit of age or count. Up to 90 % of `max_bytes` nothing is ever deleted; after that `health.get` warns, and new messages replace older ones within the last tenth only. null: keep the setting, unless `hours` or `max_messages` is given. Default: null. */
   forever?: boolean | null;
@@ -3892,6 +3892,19 @@ export interface TopicSyncingEvent {
   expected: number;
 }
 
+/** A private topic's history has dropped a message because of a limit that the join left out. That limit is already at its maximum. The event comes once per limit until the topic is paused or left, or the node restarts. It does not come if a join since the node's start has named that limit. */
+export interface TopicTrimmedEvent {
+  type: "topic.trimmed";
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** The limit: `history.hours`, `history.max_messages` or `history.max_bytes`. */
+  setting: string;
+  /** What has happened, as an English sentence. */
+  message: string;
+  /** What to do, in English. */
+  remedy: string;
+}
+
 /** Params of `topic.unfollow`. */
 export interface TopicUnfollowParams {
   /** A result of `topic.follow`. An unknown one is ignored. */
@@ -3927,7 +3940,7 @@ export interface UnsentFileInfo {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMemberPathEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicRefusedEvent | TopicCaughtUpEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupInvitationsChangedEvent | GroupLateEvent | GroupDoubtEvent | GroupJoinRequestEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicSignalEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMemberPathEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicRefusedEvent | TopicCaughtUpEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicTrimmedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupInvitationsChangedEvent | GroupLateEvent | GroupDoubtEvent | GroupJoinRequestEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicSignalEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {

@@ -1409,13 +1409,13 @@ class HistoryMessage(TypedDict, total=False):
     """Only if a public topic's history has found the message dated in the future: the Unix time in milliseconds at which this node sorts it. Ties go by `author_time_ms`."""
 
 class HistoryParams(TypedDict, total=False):
-    """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. A private topic's first history is kept `forever`, unless the join or the invitation names a limit."""
+    """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. A private topic's first history is kept `forever`, unless the join or the invitation names a limit. A limit that both leave out is then at its maximum, and `topic.trimmed` says when it drops a message."""
     hours: int | None
-    """Maximum age of a message, by its author's time. Default: 24."""
+    """Maximum age of a message, by its author's time. Default: 24; if private, 8,760."""
     max_messages: int | None
-    """Maximum number of messages. Default: 1,000."""
+    """Maximum number of messages. Default: 1,000; if private, 10,000."""
     max_bytes: int | None
-    """Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. Default: 4 MiB, at most 64. With `forever` the default is 1 GiB, and a node without a profile keeps at most 64 MiB."""
+    """Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. Default: 4 MiB; if private, the maximum of 64. With `forever` the default is 1 GiB, and a node without a profile keeps at most 64 MiB."""
     forever: bool | None
     """true: no limit of age or count. Up to 90 % of `max_bytes` nothing is ever deleted; after that `health.get` warns, and new messages replace older ones within the last tenth only. null: keep the setting, unless `hours` or `max_messages` is given."""
 
@@ -3611,6 +3611,18 @@ class TopicSyncingEvent(EventHeader, total=False):
     expected: Required[int]
     """An estimate of that number at the end; it can grow."""
 
+class TopicTrimmedEvent(EventHeader, total=False):
+    """A private topic's history has dropped a message because of a limit that the join left out. That limit is already at its maximum. The event comes once per limit until the topic is paused or left, or the node restarts. It does not come if a join since the node's start has named that limit."""
+    type: Required[Literal["topic.trimmed"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    setting: Required[str]
+    """The limit: `history.hours`, `history.max_messages` or `history.max_bytes`."""
+    message: Required[str]
+    """What has happened, as an English sentence."""
+    remedy: Required[str]
+    """What to do, in English."""
+
 class TopicUnfollowParams(TypedDict, total=False):
     """Params of `topic.unfollow`."""
     cursor: Required[int]
@@ -3641,7 +3653,7 @@ class UnsentFileInfo(TypedDict, total=False):
     state: Required[Literal["alone", "no_room", "sending", "stalled", "unopened", "waiting"]]
     """`sending`: a peer is downloading it. `waiting`: it waits for its turn or its receipt. The others say why it is stuck. `alone`: nobody who may hold it is connected. `no_room`: it exceeds the neighbours' limits or disks. `unopened`: the neighbours take no spare copies, so one must open it. `stalled`: they have not answered, lack its message, or have failed to download it."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMemberPathEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicRefusedEvent, TopicCaughtUpEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupInvitationsChangedEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicSignalEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMemberPathEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicRefusedEvent, TopicCaughtUpEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicTrimmedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupInvitationsChangedEvent, GroupLateEvent, GroupDoubtEvent, GroupJoinRequestEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicSignalEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload

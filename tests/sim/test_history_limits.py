@@ -13,6 +13,7 @@ from sim.town.town import in_town
 
 FOREVER = {"hours": None, "max_messages": None, "max_bytes": 1 << 30, "forever": True}
 DAY = {"hours": 24, "max_messages": 1_000, "max_bytes": 4 << 20, "forever": False}
+PRIVATE_DAY = DAY | {"max_messages": 10_000, "max_bytes": 64 << 20}
 PUBLIC, LOCKED = {"topic": "garden"}, {"topic": "garden", "password": PASSWORD}
 KEY = {"key_hex": bytes(range(32)).hex()}
 TEXTS = ["one", "two", "three"]
@@ -56,7 +57,7 @@ async def test_what_is_written_alone_on_friday_reaches_a_newcomer_on_monday(town
     assert await listed(ben, room) == TEXTS
 
 
-@pytest.mark.parametrize(("way", "history"), [(PUBLIC, {}), (KEY, {"hours": 24})], ids=["public", "named"])
+@pytest.mark.parametrize(("way", "history"), [(PUBLIC, {}), (KEY, DAY)], ids=["public", "named"])
 @in_town
 async def test_a_limit_of_a_day_stays_and_what_it_drops_unsent_is_reported(town, way, history):
     ada = await started(town)
@@ -101,7 +102,7 @@ async def test_a_released_member_keeps_all_and_follows_a_named_limit(town):
         assert heard(laptop, "topic.mismatch") == []
 
     named = (await join(ben, **LOCKED, history={"hours": 24}))["topic_id"]
-    assert (await join(old, **await ben.invite(named)))["history"] == DAY
+    assert (await join(old, **await ben.invite(named)))["history"] == PRIVATE_DAY
 
 
 @pytest.mark.long

@@ -4,6 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Kukuri, SidecarClosed, SidecarExit, TestNetwork } from "../client.mjs";
 import { Joins, MAX_PEERS, MAX_WAYS } from "../joins.mjs";
@@ -132,4 +133,18 @@ test("a room keeps so many spellings and peers, and never drops the first spelli
     assert.deepEqual([repeats.length, repeats[0].bootstrap.length], [MAX_WAYS, MAX_PEERS].map((most) => most + Math.min(0, over)));
     assert.deepEqual([repeats[0].topic_id, repeats[1].key_hex, repeats.at(-1).invitation], ["first", key, ways.at(-1).invitation]);
   }
+});
+
+test("a room warns when a limit that was left out drops a message", LIMIT, async (t) => {
+  const [dataDir, options, large, told] = [join(folder, "full"), { key, history: { hours: 720 } }, new Uint8Array(255 << 10), warnings(t)];
+  const trimmed = () => told().filter((text) => text.includes("`history.max_bytes` was left out"));
+  const first = await open(t, { dataDir });
+  const room = await first.join("diary", options);
+  for (let count = 0; count < 256; count++) await room.send(large); // So many fit into 64 MiB.
+  await first.close(); // A node that is alone refuses to push out what still waits in its queue.
+  assert.deepEqual(trimmed(), []);
+
+  await (await (await open(t, { dataDir })).join("diary", options)).send(large);
+  while (!trimmed().length) await sleep(10, undefined, { signal: t.signal });
+  assert.match(trimmed()[0], /^room "diary": /);
 });

@@ -134,6 +134,7 @@ class Ledger:
         self.sources: dict[bytes, Source] = {}  # Those that have changed.
         self.lost: dict[bytes, bytes] = {}  # Our deleted messages that nobody else has, by number.
         self.has_retracted = False
+        self.evicted_by: list[str] = []  # The fields of the limits that have made rows go.
         self._shares = defaultdict[bytes, list[int]](lambda: [0, 0])
         self._changes: list[tuple[int, bytes, int]] = []
         self.last_deleted = 0  # The highest arrival number among the deleted rows.

@@ -63,6 +63,7 @@ class Retention:
         for by_bytes in (False, True):
             if self._excess(by_bytes) > 0:
                 self._evict_shares(by_bytes)
+                self._ledger.evicted_by.append("max_bytes" if by_bytes else "max_messages")
         self.is_unfinished |= self._is_over() and totals.rolling_count > 0
         if totals.tombstones > MAX_TOMBSTONES:
             self._replace_tombstones(self._drop_tombstones(inf, totals.tombstones - MAX_TOMBSTONES))
