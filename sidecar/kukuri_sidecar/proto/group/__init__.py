@@ -55,7 +55,7 @@ The modules
 whom an admin must decide on. ``keyring`` opens the epochs, ``asking`` makes a device's requests to get in,
 and ``group`` writes its records. ``exchange`` compares logs with peers, ``strangers`` examines those of peers
 that are not in, and ``access`` judges and seals envelopes. ``returns`` finds missed removals, and
-``referrals`` carries claims. ``receipts`` knows which records have reached another device. ``rulings``
-says what admins have ruled, ``restrictions`` what that forbids this device, and ``declining`` bounds
+``referrals`` carries claims. ``receipts`` knows which records have reached another device, and
+``versions`` which devices can read them all. ``rulings`` says what admins have ruled, ``restrictions`` what that forbids this device, and ``declining`` bounds
 the Declines.
 """

@@ -18,6 +18,7 @@ SWEPT = b""  # This entry says that the history has followed the retractions bef
 NOTE = b"\0"  # An entry that begins with this is no record, and stays on this device.
 RECEIPT = b"\1"  # The same; a device and the id of a record that it holds follow. See also ``NOBODY``.
 SEEN = b"\2"  # The same; the id of an invitation's record and the time at which it was saved follow.
+VERSION = b"\3"  # The same; a device and the version of the log that it reads follow.
 _LENGTH_BYTES, _CHECK_BYTES = 2, 6
 
 

@@ -29,7 +29,7 @@ from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Entry, Log
 from kukuri_sidecar.proto.group.receipts import NOBODY, Receipts
 from kukuri_sidecar.rooms.groups.invitations import Sightings
-from kukuri_sidecar.rooms.groups.log_file import NOTE, RECEIPT, SEEN, SWEPT, LogFile
+from kukuri_sidecar.rooms.groups.log_file import NOTE, RECEIPT, SEEN, SWEPT, VERSION, LogFile
 from kukuri_sidecar.wire.group_log import encode_record
 
 PAUSE_S = 2.5  # After a failed write, ``save`` does nothing for this long.
@@ -92,6 +92,11 @@ class LogSaver:
             contents = [RECEIPT + peer + entry.id for peer, entry in receipts]
             self._writer.submit(partial(self._file.append, contents))
 
+    def save_versions(self, versions: Sequence[bytes]) -> None:
+        """Note the versions that devices have shown."""
+        if versions and self._file and not self._is_released:
+            self._writer.submit(partial(self._file.append, [VERSION + one for one in versions]))
+
     def save_sweep(self, size: int) -> None:
         """Note that the history has followed the first ``size`` records, if the file ends with them."""
         if self._log.unknown_signers:  # The file may have retractions that only a later version reads.
@@ -150,11 +155,12 @@ class Extras(NamedTuple):
     notes: list[bytes]
     receipts: list[bytes]
     sightings: list[bytes]
+    versions: list[bytes]
 
 
 def read_log(group: Group, file: LogFile | None, founded: Sequence[bytes]) -> Extras:
     """Fill the log from its file, or without one from ``founded``. It blocks."""
-    swept, notes, receipts, sightings = 0, [], [], []
+    swept, notes, receipts, sightings, versions = 0, [], [], [], []
     for content in file.read() if file else founded:
         if content == SWEPT:
             swept = len(group.log.entries)
@@ -162,10 +168,12 @@ def read_log(group: Group, file: LogFile | None, founded: Sequence[bytes]) -> Ex
             receipts.append(content[len(RECEIPT) :])
         elif content.startswith(SEEN):
             sightings.append(content[len(SEEN) :])
+        elif content.startswith(VERSION):
+            versions.append(content[len(VERSION) :])
         elif content.startswith(NOTE):
             notes.append(content[len(NOTE) :])
         else:
             with suppress(DecodeError):
                 group.log.add(content, is_trusted=True)
     _ = group.roster
-    return Extras(swept, notes, receipts, sightings)
+    return Extras(swept, notes, receipts, sightings, versions)
