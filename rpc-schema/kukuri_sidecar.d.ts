@@ -1447,9 +1447,11 @@ export interface GroupSetRoleParams {
   /** The id of a device, a keeper or a person. */
   endpoint_id: string;
   /** The new role of its person. */
-  role: "admin" | "member";
+  role: "admin" | "member" | "owner";
   /** true: change nothing, and return the result as far as it is known within 2 s. Default: false. */
   dry_run?: boolean;
+  /** true: make a second owner although devices or keepers may be too old for that. Default: false. */
+  force?: boolean;
 }
 
 /** Params of `group.unhide`. */
@@ -4012,7 +4014,7 @@ export interface ErrorDetails {
   invitation_used: { [other: string]: unknown };
   invitation_withdrawn: { [other: string]: unknown };
   removed: { [other: string]: unknown };
-  not_permitted: { needs: string; ruling?: "read_only" | "admins_only"; locked?: boolean; [other: string]: unknown };
+  not_permitted: { needs: string; ruling?: "read_only" | "admins_only"; locked?: boolean; endpoint_ids?: Array<string>; [other: string]: unknown };
   unknown_member: { [other: string]: unknown };
   in_doubt: { reason: string; [other: string]: unknown };
   join_declined: { [other: string]: unknown };
@@ -4132,13 +4134,13 @@ export interface Methods {
   "group.confirm": { params: GroupConfirmParams; result: GroupChangeResult };
   /** Get an existing group as many of the configured `keepers` as `keeper_copies` says. Only an admin can. */
   "group.enrol": { params: GroupParams; result: GroupChangeResult };
-  /** Make a person an admin, or a member again. Only the owner can, on a device with `has_person_key`. */
+  /** Make a person an owner, an admin or a member. Only an owner can, on a device with `has_person_key`. */
   "group.set_role": { params: GroupSetRoleParams; result: GroupChangeResult };
   /** List the invitations and links of a group, whoever has made them. */
   "group.invitations": { params: GroupInvitationsParams; result: GroupInvitationsResult };
   /** Withdraw an invitation or a link. People who are known to have used it already stay in the group. */
   "group.withdraw": { params: GroupWithdrawParams; result: GroupChangeResult };
-  /** Export the key of this node's person; the owner's is the key of the group. */
+  /** Export the key of this node's person. It also opens her private messages, so never give it away. */
   "group.export": { params: GroupExportParams; result: GroupExportResult };
   /** Forbid a member to write, on all their devices, or allow it again. Only an admin can. */
   "group.set_read_only": { params: GroupSetReadOnlyParams; result: GroupChangeResult };

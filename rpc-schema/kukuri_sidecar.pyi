@@ -1338,10 +1338,12 @@ class GroupSetRoleParams(TypedDict, total=False):
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     endpoint_id: Required[str]
     """The id of a device, a keeper or a person."""
-    role: Required[Literal["admin", "member"]]
+    role: Required[Literal["admin", "member", "owner"]]
     """The new role of its person."""
     dry_run: bool
     """true: change nothing, and return the result as far as it is known within 2 s."""
+    force: bool
+    """true: make a second owner although devices or keepers may be too old for that."""
 
 class GroupUnhideParams(TypedDict, total=False):
     """Params of `group.unhide`."""
@@ -3909,7 +3911,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["group.set_role"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetRoleParams]
     ) -> GroupChangeResult:
-        """Make a person an admin, or a member again. Only the owner can, on a device with `has_person_key`."""
+        """Make a person an owner, an admin or a member. Only an owner can, on a device with `has_person_key`."""
     @overload
     def __call__(
         self, method: Literal["group.invitations"], /, *, timeout_s: float = ..., **params: Unpack[GroupInvitationsParams]
@@ -3924,7 +3926,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["group.export"], /, *, timeout_s: float = ..., **params: Unpack[GroupExportParams]
     ) -> GroupExportResult:
-        """Export the key of this node's person; the owner's is the key of the group."""
+        """Export the key of this node's person. It also opens her private messages, so never give it away."""
     @overload
     def __call__(
         self, method: Literal["group.set_read_only"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetReadOnlyParams]
@@ -4416,7 +4418,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["group.set_role"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetRoleParams]
     ) -> GroupChangeResult:
-        """Make a person an admin, or a member again. Only the owner can, on a device with `has_person_key`."""
+        """Make a person an owner, an admin or a member. Only an owner can, on a device with `has_person_key`."""
     @overload
     async def __call__(
         self, method: Literal["group.invitations"], /, *, timeout_s: float = ..., **params: Unpack[GroupInvitationsParams]
@@ -4431,7 +4433,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["group.export"], /, *, timeout_s: float = ..., **params: Unpack[GroupExportParams]
     ) -> GroupExportResult:
-        """Export the key of this node's person; the owner's is the key of the group."""
+        """Export the key of this node's person. It also opens her private messages, so never give it away."""
     @overload
     async def __call__(
         self, method: Literal["group.set_read_only"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetReadOnlyParams]

@@ -18,6 +18,11 @@ function removalOf(what, id, options = {}) {
   return { endpoint_id: id, device_only: deviceOnly, discard, ...(hideMessages && { hide_messages: hideMessages }) };
 }
 
+function roleOf(what, id, role, options = {}) {
+  checkOptions(what, options, ["force"]); // A `dryRun` must not change the role.
+  return { endpoint_id: id, role, force: options.force };
+}
+
 /** Returns what `group.members` has told, with the lists in the client's spelling. */
 function viewOf({ awaits_keys, people, join_requests, ...rest }) {
   return {
@@ -171,12 +176,12 @@ export class Group {
     return this.#node.inTopic("group.revert", { endpoint_id: id });
   }
 
-  setRole(id, role) {
-    return this.#change("group.set_role", { endpoint_id: id, role });
+  setRole(id, role, options) {
+    return this.#change("group.set_role", roleOf("setRole", id, role, options));
   }
 
-  previewSetRole(id, role) {
-    return this.#preview("group.set_role", { endpoint_id: id, role });
+  previewSetRole(id, role, options) {
+    return this.#preview("group.set_role", roleOf("previewSetRole", id, role, options));
   }
 
   async exportKey(options = {}) {

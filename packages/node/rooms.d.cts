@@ -778,10 +778,10 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   enrol(): Promise<Notes>;
   /** Writes back the values that late writes of `id` have replaced or deleted. */
   revert(id: string): Promise<{ restored: number; skipped: number }>;
-  /** Only the owner can. `id` is that of a person or of one of its devices. */
-  setRole(id: string, role: "admin" | "member"): Promise<Noted>;
+  /** Only an owner can. `id` is that of a person or of one of its devices. `force` makes a second owner although devices may be too old. */
+  setRole(id: string, role: RoomRole, options?: { force?: boolean }): Promise<Noted>;
   /** Returns the note that `setRole` would give, and changes nothing. */
-  previewSetRole(id: string, role: "admin" | "member"): Promise<Notes>;
+  previewSetRole(id: string, role: RoomRole, options?: { force?: boolean }): Promise<Notes>;
   /** Returns a secret that never expires, with which `join` restores this person. `forget` also erases the key here: save it first. */
   exportKey(options?: { forget?: boolean }): Promise<string>;
   /** Leaves for good and deletes the history; this device is then no longer a member of a group. To keep the history, close the node instead. It fails with `last_copy`, and the room goes on, if that would lose something; `discard` insists. `removeFiles` also frees the room's files in the store. */

@@ -1,4 +1,4 @@
-"""The fifteen invariants of groups. Each check names its number; only honest devices are judged.
+"""The seventeen invariants of groups. Each check names its number; only honest devices are judged.
 
  1. Equal sets of records give equal states, in any order of arrival.
  2. No further record revives an ended grant.
@@ -15,6 +15,8 @@
 13. What a staying member once held ends up at every staying member, unless it was lost in a restore.
 14. Whom a rightful admin has removed is active only by a decision or invitation that knew of the removal.
 15. A device's removal leaves no link of its person open that the remover knew.
+16. Equal records give equal owners, and only an earlier owner or she herself ends one.
+17. An End by an owner who has resigned is not taken from her own devices.
 """
 
 from __future__ import annotations
@@ -48,6 +50,8 @@ class Judge(Watcher):
         active = {key: grant.id for key, grant in roster.active.items()}
         require(view.live.issuperset(active.values()), 2, f"{node} has an ended device as active")
         self._removals_hold(node)
+        owners = {one.key for one in roster.persons() if roster.role_of(one) == "owner"}
+        require(owners == view.owners, 16, f"{node} has other owners than the rules")
         require(active == view.active, 4, f"{node} has other devices as active than the rules")
         unnamed = {model.rights[one].key for one in view.live if model.rights[one].kind in DEVICES}
         require(unnamed <= _listed(node), 12, f"{node} has lost somebody whom nobody has named")
@@ -92,6 +96,14 @@ class Judge(Watcher):
             }
             is_brought |= node.is_confirming or (only_admits and any(one.id in strangers for one in bringers))
             require(is_brought, 4, f"{node} takes records from a device that is out")
+        hers = {
+            model.rights[x.person].key
+            for x in map(model.rights.get, before.made)
+            if peer and x.key == peer.id
+        }
+        for record in (one for one in foreign if isinstance(one.body, wire.End)):
+            is_hers = before.has_resigned(record.by) and model.rights[record.by].key in hers
+            require(not is_hers, 17, f"{node} takes an End from an owner who has resigned")
         if peer and peer.id in before.active:
             person = model.rights[before.active[peer.id]].person
             if any(self._is_by(one, person) for one in foreign):
@@ -108,7 +120,7 @@ class Judge(Watcher):
             same = (one.id for one in node.log.by_key[grant.key] if one is not grant)
             for old, end in ((one, end) for one in same for end in view.removals(one) if end in counted):
                 seen, record = model.view(model.past[end]).made, model.records[end]
-                has_power = grant.person.id != model.owner or record.office == model.owner
+                has_power = grant.person.id not in model.owners or record.office in model.owners
                 # A remover who saw both grants has chosen between them.
                 if not (record.office and has_power) or old not in seen or grant.id in seen:
                     continue

@@ -27,6 +27,7 @@ class Liars:
         self.seeds: list[bytes] = []  # of the invitations that they know
         self.secrets: dict[Node, list[bytes]] = {}  # of the epochs that each has made up
         self.puppets = 0
+        self.promotes = False
 
     @property
     def all(self) -> list[Node]:
@@ -233,6 +234,8 @@ class Liars:
                 wire.Share(epoch, rng.randbytes(32), boxes),
             ]
         )
+        if self.promotes and rng.random() < 0.4:
+            body = wire.Promote(rng.choice([self.model.rights[by].person, *past.made]))
         self.net.done["bad boxes"] += isinstance(body, wire.Share)
         yield body, False
 

@@ -31,6 +31,7 @@ class Model:
         self.rights: dict[bytes, Right] = {}
         self.makes: dict[bytes, tuple[bytes, ...]] = {}
         self.owner = b""
+        self.owners: list[bytes] = []
         self._views: dict[frozenset[bytes], View] = {}
 
     def add(self, content: bytes, *, is_forged: bool = False) -> bytes:
@@ -86,9 +87,9 @@ class Model:
                 return is_device and fits and bool(body.request.person) == (self.admits(body.via) == "member")
             case wire.Confirm():
                 return is_admin and past.names.issuperset(body.admissions)
-            case wire.Appoint():
+            case wire.Appoint() | wire.Promote():
                 is_person = body.person in past.live and rights[body.person].kind == "person"
-                return record.by == self.owner and is_person
+                return record.by in self.owners and is_person
             case wire.End():
                 return all(one in past.made and self._may_end(record, one, past) for one in body.grants)
             case wire.Retract():
@@ -99,7 +100,13 @@ class Model:
     def _may_end(self, record: wire.Record, target: bytes, past: View) -> bool:
         person = self.rights[target].person
         is_above = bool(record.office) and not past.offices(person)
-        return target != self.owner and (is_above or record.by in (target, person, self.owner))
+        if target not in self.owners or target not in past.live:
+            return is_above or record.by in (target, person, *self.owners)
+        if record.by == target:
+            return len(past.live.intersection(self.owners)) > 1
+        return target != self.owner and (
+            record.by == self.owner or (record.by in self.owners and record.by in self.past[target])
+        )
 
     def _rights(self, name: bytes, record: wire.Record) -> dict[bytes, Right]:
         def of(person, grant, kind, key, terms=None, via=b""):
@@ -108,6 +115,7 @@ class Model:
         match body := record.body:
             case wire.Create():
                 owner = self.owner = wire.person_grant(name)
+                self.owners.append(owner)
                 return of(owner, owner, "person", body.owner) | of(owner, name, "device", body.device)
             case wire.Invite() if body.invited_as == "device":
                 return of(record.by, name, "link", body.key, body)
@@ -115,6 +123,9 @@ class Model:
                 return {name: Right("invitation", body.key, name, (name, *self.under(record)), body)}
             case wire.Appoint():
                 return of(body.person, name, "office", b"")
+            case wire.Promote():
+                self.owners.append(name)
+                return of(name, name, "person", self.rights[body.person].key)
             case wire.Admit(via=via, request=request):
                 grant = wire.record_id(via + request.id)
                 if self.admits(via) == "keeper":
@@ -143,7 +154,17 @@ class View:
     def offices(self, person: bytes) -> list[bytes]:
         rights = self.model.rights
         held = [one for one in self.made if rights[one].kind == "office" and rights[one].person == person]
-        return [person] if person == self.model.owner else [one for one in held if one in self.live]
+        return [one for one in ([person] if person in self.model.owners else held) if one in self.live]
+
+    @cached_property
+    def owners(self) -> set[bytes]:
+        """The keys of the persons who are owners."""
+        return {self.model.rights[one].key for one in self.model.owners if self.is_active(one)}
+
+    def has_resigned(self, grant: bytes) -> bool:
+        return grant in self.model.owners and any(
+            self.records[x].by == grant for x in self.ends.get(grant, ())
+        )
 
     @cached_property
     def counted(self) -> set[bytes]:
@@ -209,7 +230,8 @@ class View:
             permits += list(self.records)[:1] if request.nonce[8:] == b"recall" else []
             for end in self.unheard(set(self.removals(old)), model.past[permits[0]] if permits else past):
                 seen = model.view(model.past[end]).made
-                is_upwards = rights[body.via].person == model.owner != rights[self.records[end].by].person
+                is_by_owner = rights[self.records[end].by].person in model.owners
+                is_upwards = rights[body.via].person in model.owners and not is_by_owner
                 if grant not in seen and not is_upwards and (old in seen or old in model.view(past).made):
                     found.add(end)
         return found
@@ -297,6 +319,7 @@ class View:
     def is_retired(self, key: bytes) -> bool:
         rights = self.model.rights
         persons = [one for one in self.ends if rights[one].key == key and rights[one].kind == "person"]
+        persons = [one for one in persons if one not in self.model.owners[1:] and key not in self.owners]
         return any(
             end in self.counted or self.records[end].by == one for one in persons for end in self.ends[one]
         )

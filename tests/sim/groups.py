@@ -20,7 +20,7 @@ from kukuri_sidecar.proto.group import log as core_log
 from kukuri_sidecar.proto.group.asking import public_key, renewed
 from kukuri_sidecar.proto.group.keyring import Keyring
 from kukuri_sidecar.wire.group_keys import GroupKeys
-from kukuri_sidecar.wire.group_log import Retract, Share
+from kukuri_sidecar.wire.group_log import Retract, Share, encode_record
 from sim.group_breaks import BREAKS, broken
 from sim.group_judge import Judge
 from sim.group_liars import Liars
@@ -40,6 +40,7 @@ class Run:
         self.has_lost_phone = seed % 20 == 10
         self.net = Net(self.rng)
         self.liars = Liars(self.net)
+        self.has_owners = self.liars.promotes = seed % 10 == 8
         self.judge = self.net.watcher = Judge(self.net, self.liars)
         self.tickets: list[tuple[str, bytes]] = []
         self.founder = Node(self.net)
@@ -59,6 +60,8 @@ class Run:
             self.crash: 1.5, self.back_up: 2, self.set_clock: 1, self.split: 2, self.meet: 6,
             self.lie: rng.choice([0, 10, 20, 30]), Node.do_chores: 4, self.decide: 3, self.cross: 1.5,
             self.thin_out: rng.choice([0, 0, 10]), self.undo: 1, self.disagree: 8 * self.has_quarrels,
+            self.promote: 5 * self.has_owners, self.depose: 3 * self.has_owners,
+            self.resign: 5 * self.has_owners,
         }  # fmt: skip
         for step in rng.choices(list(steps), list(steps.values()), k=rng.choice([30, 60, 100])):
             node = rng.choice(net.nodes)
@@ -278,6 +281,77 @@ class Run:
         if (group := self.founder.group).can_write:
             group.appoint(self.rng.choice(group.roster.persons()))
             self.answer(self.founder)
+
+    def owner(self, node: Node) -> Node:
+        """Mostly choose a device that takes itself for an owner's."""
+        owners = [one for one in self.net.nodes if one.group.can_write and one.group.ownership]
+        return self.rng.choice(owners) if owners and self.rng.random() < 0.9 else node
+
+    def promote(self, node: Node) -> None:
+        if (node := self.owner(node)).group.can_write:
+            if self.rng.random() < 0.3:
+                self.split(node)
+            node.group.promote(self.rng.choice(node.group.roster.persons()))
+            self.answer(node)
+            self.net.done["promotions"] += 1
+            if self.rng.random() < 0.4:  # The new owner hears of it, and shows her key.
+                for one in self.net.honest:
+                    self.talk(node, one, 3)
+                    one.do_chores()
+                    self.talk(node, one, 2)
+
+    def depose(self, node: Node) -> None:
+        """An owner lowers another's role, or removes her or a device of hers, who then returns by her key."""
+        rng, group = self.rng, (node := self.owner(node)).group
+        if not (group.can_write and (others := group.roster.other_owners(group.own.person.key))):
+            return
+        other = rng.choice(others)
+        devices = [one for one in group.roster.active.values() if one.person.key == other.key]
+        if rng.random() < 0.4:
+            self.split(node)
+        match rng.randrange(4):
+            case 0:
+                group.make_admin(group.roster.grants_of(other.key)[0])
+            case 1:
+                group.demote(other)
+            case 2:
+                group.end(group.find(other.key))
+            case _:
+                self.end(node, rng.choice(devices))
+        self.answer(node)
+        for one in [one for one in self.net.honest if one.person_id == other.key][:1]:
+            self.restore_person(one)
+
+    def resign(self, node: Node) -> None:
+        """An owner steps down and is invited again. Then her old backup tries to remove her successor."""
+        net, group = self.net, (node := self.owner(node)).group
+        own = group.ownership if group.can_write and group.person_key and not node.lies else None
+        if not (own and (heirs := group.roster.successors_of(own.key))):
+            return
+        keys, disk = node.keys, [encode_record(one.record) for one in node.log.entries]
+        group.end([one for one in node.log.persons_with(own.key) if not one.is_ended])
+        node.note()
+        node.save()
+        net.done["resignations"] += 1
+        heir = next(one for one in net.nodes if one.id in node.view.active and self.is_of(one, heirs[0]))
+        self.talk(node, heir)
+        if self.rng.random() < 0.2 or len(net.honest) < 3 or not heir.group.is_admin:
+            return
+        self.tickets.append(("member", heir.group.invite("member", 1, heir.wall_ms() + DAY_MS)[1]))
+        heir.note()
+        self.take_ticket(node)
+        self.talk(node, heir)
+        node.keys, node.disk, node.backup = keys, disk, None
+        self.liars.recruit(node)
+        node.start()
+        node.group.end(node.group.find(heirs[0].key))
+        node.note()
+        self.talk(node, heir)
+        net.done["old backups of an owner"] += 1
+
+    def is_of(self, node: Node, person) -> bool:
+        rights = self.net.model.rights
+        return any(one.key == node.id and rights[one.person].key == person.key for one in rights.values())
 
     def remove(self, node: Node) -> None:
         rng, node = self.rng, self.admin(node)
@@ -515,9 +589,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=int, default=1000)
     parser.add_argument("--first", type=int, default=0)
+    parser.add_argument("--step", type=int, default=1, help="10, with --first 8: only groups that promote")
     parser.add_argument("--break", dest="rules", nargs="*", choices=list(BREAKS), help="break rules in turn")
     arguments, done, failed, started = parser.parse_args(), Counter(), [], time.process_time()
-    seeds = range(arguments.first, arguments.first + arguments.seeds)
+    seeds = range(arguments.first, arguments.first + arguments.seeds * arguments.step, arguments.step)
     if arguments.rules is not None:
         for rule in arguments.rules or BREAKS:
             found = notice(rule, seeds)

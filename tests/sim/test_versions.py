@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from kits.account_kit import events
+from kukuri_sidecar.errors import NotPermitted
 from kukuri_sidecar.node.topics.comparison import VERSION, Comparison
 from kukuri_sidecar.node.topics.streams import TopicStreams
 from kukuri_sidecar.proto.group.strangers import examine
@@ -14,7 +15,8 @@ from kukuri_sidecar.rooms.groups.names import log_name
 from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body
 from kukuri_sidecar.wire.group_log import Records, encode_frame, record_id
 from kukuri_sidecar.wire.keys import SecretKey
-from sim.town.long_logs import Club
+from sim.town.keeper import serve
+from sim.town.long_logs import CONFIG, Club
 from sim.town.town import in_town
 
 STRANGER = SecretKey(b"s" * 32)
@@ -79,7 +81,7 @@ async def test_a_sidecar_without_a_version_is_too_old_but_a_plain_peer_is_not(to
     assert ("version_too_old" in await codes(club, club.owner)) == is_sidecar
 
 
-def later_record(group, *, secret=None, parents=None, kind=9):
+def later_record(group, *, secret=None, parents=None, kind=10):
     """Return a record as docs/wire/groups.md describes it, with a body that we do not know."""
     fields = [list(parents or group.log.heads), group.own.id, b"", [kind, "news", {"a": 1}]]
     text = b"kukuri-sidecar/group/1/record" + group.log.group_id + msgspec.msgpack.encode([*fields, b""])
@@ -129,7 +131,7 @@ async def test_a_record_that_no_member_can_have_written_is_a_fault(town, flaw):
     group = club.membership(other).group
     changes = {
         "signature": {"secret": STRANGER},
-        "known kind": {"kind": 8},
+        "known kind": {"kind": 9},
         "past": {"parents": [bytes(group.log.group_id)]},
     }
     await send(club, other, later_record(group, **changes.get(flaw, {})))
@@ -169,3 +171,52 @@ async def test_a_members_unknown_record_counts_even_if_a_stranger_brings_it(town
     assert not examine(ours, STRANGER.endpoint_id, [later_record(theirs)])
     await sleep(10)
     assert await asks_for_update(club, club.owner)
+
+
+@pytest.mark.parametrize("role", ["admin", "member"])
+@in_town
+async def test_only_an_admins_unknown_record_stops_writing_until_that_admin_is_removed(town, role):
+    club = await Club(town).found()
+    ada, ben, eve = club.owner, await club.bring(), await club.bring()
+    await ada.call("group.set_role", topic_id=club.topic_id, endpoint_id=ben.id, role=role)
+    await sleep(2)
+    await send(club, ben, later_record(club.membership(ben).group))
+    for one in (ben, eve, ada):
+        await one.quit()
+    await ada.start()
+    await sleep(5)
+    await ada.call("group.remove", topic_id=club.topic_id, endpoint_id=eve.id)
+    writes = {
+        "topic.publish": {"payload_b64": "AAAA", "if_isolated": "queue"},
+        "state.set": {"key": "key", "value_b64": "AAAA"},
+        "topic.signal": {"payload_b64": "AAAA"},
+    }
+    for method, params in writes.items() if role == "admin" else ():
+        with pytest.raises(NotPermitted, match="update the app") as caught:
+            await ada.call(method, topic_id=club.topic_id, **params)
+        assert caught.value.details == {"needs": "update"}
+    if role == "admin":
+        await ada.call("group.remove", topic_id=club.topic_id, endpoint_id=ben.id)
+    for method, params in writes.items():
+        await ada.call(method, topic_id=club.topic_id, **params)
+
+
+@pytest.mark.parametrize("is_enrolled", [False, True])
+@in_town
+async def test_a_keeper_tells_its_operator_of_an_admins_unknown_record(town, is_enrolled, caplog):
+    club = await Club(town).found()
+    ada, laptop = club.owner, town.laptop(CONFIG, router="none")
+    if is_enrolled:
+        served = await serve(laptop, enrol=True)
+        await ada.call("config.set", patch={"keepers": [(await laptop.call("node.ticket"))["ticket"]]})
+        await ada.call("group.enrol", topic_id=club.topic_id)
+    else:
+        made = await ada.call("topic.invite", topic_id=club.topic_id, role="keeper")
+        served = await serve(laptop, made["invitation"])
+    await sleep(60)
+    assert laptop.id in ada.neighbors(club.topic_id)
+    assert "update" not in served._keeper.problems()
+    await send(club, ada, later_record(club.membership(ada).group))
+    assert ("update" in served._keeper.problems()) != is_enrolled
+    assert served._keeper.figures().get("groups_outdated", 0) == is_enrolled
+    assert "a change of a later version" in caplog.text

@@ -25,6 +25,7 @@ def vectors():
     owner.retract(wire.Retract(gone.own.id, NOW_MS, 7, 2, bytes(range(32))))
     level(owner, member)
     envelope = message(member, b"hello")
+    owner.promote(owner.log.grants[member.own.person.id])
     frames = [
         wire.Hello(True, (owner.log.group_id,), (), (request,)),
         wire.Records((contents(owner)[0],), True),

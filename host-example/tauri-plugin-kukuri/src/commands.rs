@@ -163,6 +163,9 @@ fn needed_methods<'a>(method: &'a str, params: &Value) -> Vec<&'a str> {
     if method == "account.finish_move" {
         needed.push("topic.leave");
     }
+    if method == "group.set_role" && params["role"] == "owner" {
+        needed.push("group.make_owner");
+    }
     if needed.contains(&"topic.leave") && params["remove_blobs"].as_bool() == Some(true) {
         needed.push("blob.clear");
     }

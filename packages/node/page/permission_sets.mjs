@@ -104,6 +104,14 @@ export const SETS = {
       "group.withdraw"
     ]
   },
+  "owners": {
+    "commands": [
+      "call"
+    ],
+    "methods": [
+      "group.make_owner"
+    ]
+  },
   "account": {
     "commands": [
       "call"

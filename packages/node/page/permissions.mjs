@@ -54,6 +54,7 @@ export class Permissions {
     if (typeof params !== "object" || Array.isArray(params)) throw failure("invalid_params", "params must be an object");
     if (method === INVITE) return await this.#invite(call, params);
     this.#require(method);
+    if (method === "group.set_role" && params.role === "owner") this.#require("group.make_owner");
     if (method === "account.finish_move") this.#require("topic.leave");
     if ((method === "topic.leave" || method === "account.finish_move") && params.remove_blobs) this.#require("blob.clear");
     if (method === "config.set" && KEEPER_FIELDS.some((field) => params.patch?.[field] !== undefined)) {

@@ -79,6 +79,7 @@ export function userMessage(error) {
   if (kind === "closed" && details?.disconnected) return "The app is not connected. Try again once it is.";
   if (kind === "not_permitted" && (details?.locked || details?.needs === "recovery")) return "This needs the secret of your account.";
   if (kind === "not_permitted" && details?.needs === "person_key") return "Do this on the device on which you created or joined the group.";
+  if (kind === "not_permitted" && details?.needs === "update") return details.endpoint_ids ? "Some devices must update the app and come online first." : "Update the app to go on writing in this group.";
   if (kind === "not_permitted" && BY_RULING[details?.ruling]) return BY_RULING[details.ruling];
   if (kind === "last_copy") return [...new Set(Array.from(details?.reasons ?? [], (reason) => BY_REASON[reason] ?? LAST_COPY))].join(" ") || LAST_COPY;
   if (kind === "invalid_params" && details?.path === "password" && details.topic_id) return "This is not the password that you have used for this room. Check it and the room's name for a typing mistake.";

@@ -25,7 +25,7 @@ LOSSES = {
     "unsent": "some of the group's content is only on this device (wait until a member is online)",
     "files": "no other holder is confirmed for some files (wait until a member is online)",
     "last_reader": "no other device could read the group (/invite somebody or /link a device first)",
-    "last_admin": "the group would lose its last admin or its owner's key (the owner can /export that first)",
+    "last_admin": "the group would lack an owner or admin (/role WHO owner with both online, or /export)",
     "last_key": "only this device has your key, or can read some of your private messages (/export the key)",
     "keeper_files": "only it holds some files of people who have gone (fetch them in an app first)",
 }
@@ -34,7 +34,8 @@ WAIT_MS = 500  # On Windows, Ctrl-C is noticed only between calls.
 HELP = (
     "/people lists the group, /invite lets one person in, /invite keeper a keeper, /link another device of "
     "yours. /remove WHO removes a person or keeper, /unlink ID one device. /confirm ID and /refuse ID "
-    "settle a doubt, /revert ID undoes late writes, /export prints your key."
+    "settle a doubt, /revert ID undoes late writes, /export prints your key. /role WHO ROLE makes an owner, "
+    "an admin or a member."
 )
 # Key: the role of ``topic.invite``. Value: what such an invitation lets in.
 _ADMITS = {"member": "one person", "keeper": "one keeper, which cannot read,", "device": "one device as you"}
@@ -87,6 +88,7 @@ class ChatGroup:
         self._is_removed = False
         self._is_in_doubt = False
         self._asked: str | None = None  # Our own id, if its removal has just been refused.
+        self._forced: str | None = None  # The same for the person of a promotion.
         self.moderation = ChatModeration(self._call, self._say, self.label, self._person_named)
 
     def open(self, host: Host, own_id: str, params: Json) -> None:
@@ -186,6 +188,8 @@ class ChatGroup:
                     self._remove(who, device_only=verb == "/unlink")
                 case ("/confirm" | "/refuse") as verb, who if who:
                     self._settle(who, is_confirmed=verb == "/confirm")
+                case "/role", words if match := re.fullmatch("(.+) (owner|admin|member)", words):
+                    self._set_role(match[1], match[2])
                 case "/revert", who if who:
                     done = self._call("group.revert", endpoint_id=who)
                     self._say(f"values restored: {done['restored']}, skipped: {done['skipped']}", "")
@@ -196,6 +200,7 @@ class ChatGroup:
                     "/confirm"
                     | "/refuse"
                     | "/revert"
+                    | "/role"
                     | "/export"
                     | "/people"
                     | "/invite"
@@ -272,6 +277,22 @@ class ChatGroup:
     def _invite(self, role: str) -> None:
         made = self._call("topic.invite", role=role)
         self._say(invitation_label(role, made), made["invitation"])
+
+    def _set_role(self, who: str, role: str) -> None:
+        bare = clean_id(who)
+        person = self._person_named(bare if re.fullmatch(f"[0-9a-f]{{{LEAST_ID_CHARS},}}", bare) else who)
+        forced, self._forced = self._forced, None
+        try:
+            done = self._call("group.set_role", endpoint_id=person, role=role, force=forced == person)
+        except RpcError as error:
+            if error.kind != "not_permitted" or error.details["needs"] != "update":
+                raise
+            self._forced = person
+            devices = ", ".join(one[:SHORT] for one in error.details["endpoint_ids"])
+            text = f"these may be too old for a second owner, and would miss later removals: {devices}"
+            raise UnusableInput(f"{text}; have them update and come online, or type this again") from None
+        if done["note"]:
+            self._say(done["note"], "")
 
     def _person_named(self, who: str) -> str:
         """Return the person with this id or name, who may have gone. Raises UnusableInput."""

@@ -17,7 +17,7 @@ FIRST |= {"epoch-after-doubts": 7, "older-invitations": 7, "sent-by-maker": 7}
 FIRST |= {"strangers-only-admit": 7, "missed-removals": 6, "referrals": 10}
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", [*range(9), 18])
 def test_the_invariants_hold(seed):
     run(seed)
 

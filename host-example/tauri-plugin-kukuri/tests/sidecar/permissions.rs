@@ -98,6 +98,14 @@ fn managing_groups_gives_no_key_of_a_private_topic() {
 }
 
 #[test]
+fn making_an_owner_needs_its_own_permission() {
+    let params = json!({"role": "owner"});
+    assert_eq!(Page::new(&["groups"], &[]).call("group.set_role", &params), "not_allowed");
+    assert_eq!(Page::new(&["owners"], &[]).call("group.set_role", &params), "not_allowed");
+    assert_eq!(Page::new(&["groups", "owners"], &[]).call("group.set_role", &params), "invalid_params");
+}
+
+#[test]
 fn a_denied_invitation_is_not_made() {
     for (denied, private) in [("topic.invite", "not_allowed"), ("group.invite", "ok")] {
         let page = Page::new(&["invite", "groups"], &[denied]);

@@ -9,7 +9,7 @@ from kukuri_client.aio.state import AsyncState
 from kukuri_client.aio.streams import AsyncExposed, AsyncForward
 from kukuri_client.rooms.base import RoomBase
 from kukuri_client.rooms.diagnosis import Diagnosis
-from kukuri_client.rooms.group import Invitation, Person
+from kukuri_client.rooms.group import Invitation, Person, Role
 from kukuri_client.rooms.node import NodeState
 from kukuri_client.rooms.notes import Noted, Preview
 from kukuri_client.rooms.queries import (
@@ -573,16 +573,17 @@ class AsyncRoom(RoomBase):
         """Write back the values that late writes have replaced. Return the numbers restored and skipped."""
         return await self._node._run(self._state.group.revert(whom))
 
-    async def set_role(self, whom: str, role: Literal["admin", "member"]) -> Noted | None:
+    async def set_role(self, whom: str, role: Role, *, force: bool = False) -> Noted | None:
         """Change the role of a person, given by its id or that of a device. Return a warning, or None.
 
-        Only the owner can.
+        Only an owner can. ``force`` makes a second owner although devices may be too old for that.
         """
-        return await self._node._run(self._state.group.set_role(whom, role))
+        return await self._node._run(self._state.group.set_role(whom, role, force=force))
 
-    async def preview_set_role(self, whom: str, role: Literal["admin", "member"]) -> Preview | None:
+    async def preview_set_role(self, whom: str, role: Role, *, force: bool = False) -> Preview | None:
         """Return the warning that ``set_role`` would give, and change nothing."""
-        return await self._node._run(self._state.group.preview("group.set_role", endpoint_id=whom, role=role))
+        steps = self._state.group.preview("group.set_role", endpoint_id=whom, role=role, force=force)
+        return await self._node._run(steps)
 
     async def export_key(self, *, forget: bool = False) -> str:
         """Return a secret that never expires, with which ``join`` restores this person.

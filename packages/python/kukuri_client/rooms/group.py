@@ -263,9 +263,10 @@ class Group:
         told = yield from self._change("group.revert", endpoint_id=whom)
         return told["restored"], told["skipped"]
 
-    def set_role(self, whom: str, role: str) -> Steps[Noted | None]:
-        """Make a person an admin or a member, and return the sidecar's note."""
-        return warning_of((yield from self._change("group.set_role", endpoint_id=whom, role=role)))
+    def set_role(self, whom: str, role: str, *, force: bool) -> Steps[Noted | None]:
+        """Change a person's role, and return the sidecar's note."""
+        told = yield from self._change("group.set_role", endpoint_id=whom, role=role, force=force)
+        return warning_of(told)
 
     def preview(self, method: str, **params: object) -> Steps[Preview | None]:
         """Return the note and the reasons of a dry run."""

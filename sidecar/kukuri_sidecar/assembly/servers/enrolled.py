@@ -175,6 +175,7 @@ class Enrolled:
         """Return the metrics of the enrolled groups."""
         waiting = self._allowances.waiting
         groups = {"groups": len(self.rows) - waiting, "groups_waiting": waiting}
+        groups["groups_outdated"] = sum(one in self.rows for one in self._node.groups.outdated())
         return {**groups, "groups_unclaimed": len(self.unclaimed), **self._space}
 
     def shortages(self) -> list[str]:

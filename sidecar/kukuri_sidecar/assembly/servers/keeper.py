@@ -258,6 +258,8 @@ class Keeper:
         if self._enrolled and self._enrolled.foreign:
             found["identity"] = OTHER_IDENTITY
         found |= self._held_back()
+        if any(one in self._joined for one in node.groups.outdated()):
+            found["update"] = "a group has a change of a later version, and its removals are missed: update"
         if node.peers.connected >= node.context.config.max_peers:
             found["max-peers"] = "all places for devices are used; raise max_peers, or add a keeper"
         if profile and (trouble := profile.worst_trouble() or profile.last_trouble):

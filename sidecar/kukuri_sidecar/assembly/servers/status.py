@@ -29,6 +29,7 @@ HELP = {
     "groups_waiting": "Offered groups that have not admitted the keeper yet.",
     "groups_unclaimed": "Groups that enrolled.sqlite has lost, and that no member has asked for since.",
     "groups_full": "Enrolled groups whose messages or state have filled their part of the quota.",
+    "groups_outdated": "Enrolled groups with a change that only a later version reads.",
     "devices": "Connected devices.",
     "devices_limit": "The most devices that can be connected.",
     "files_wanted": "Files that members have named, and that the keeper has yet to fetch.",

@@ -49,6 +49,10 @@ so the next writer makes a third. Admins cannot remove each other, so there is n
 *One invitation, used twice.* Two members who are apart each admit somebody by a single invitation. Both
 newcomers are in, marked as *excess*, until an admin removes one of them or confirms them.
 
+*Two owners.* Ada promotes Sue. That makes a further grant for Sue's key with nothing above it, as an admin
+could backdate an End of her old one. Only an owner whose grant is in its past can end it, so two owners
+never end each other. If Sue's old grant ends meanwhile, her devices are out, and she returns by her key.
+
 The modules
 -----------
 ``log`` stores the records that their own past authorises. ``roster`` says which of them count, and ``doubts``
@@ -56,6 +60,6 @@ whom an admin must decide on. ``keyring`` opens the epochs, ``asking`` makes a d
 and ``group`` writes its records. ``exchange`` compares logs with peers, ``strangers`` examines those of peers
 that are not in, and ``access`` judges and seals envelopes. ``returns`` finds missed removals, and
 ``referrals`` carries claims. ``receipts`` knows which records have reached another device, and
-``versions`` which devices can read them all. ``rulings`` says what admins have ruled, ``restrictions`` what that forbids this device, and ``declining`` bounds
-the Declines.
+``versions`` which devices can read them all. ``rulings`` says what admins have ruled, ``restrictions`` what
+that forbids this device, and ``declining`` bounds the Declines.
 """

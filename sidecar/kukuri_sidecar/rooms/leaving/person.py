@@ -30,7 +30,7 @@ STEP_ROWS = 64
 
 
 class Person:
-    """This device's person in one group. ``is_exported`` says that the host has saved an owner's key."""
+    """This device's person in one group. ``is_exported`` says that the host has saved her key."""
 
     def __init__(
         self, group: Group, conversations: Conversations, account: Keys | None, *, is_exported: bool
@@ -48,7 +48,7 @@ class Person:
             return []
         is_key_safe = losses.is_key_safe(
             siblings,
-            is_exported=self._is_exported or self._conversations.is_exported(own.person.key),
+            is_exported=self._is_exported,
             came_by_key=group.log.via_of(own.made[0]) is own.person,
             is_in_account=bool(self._account and self._account.has(group.keys.topic_id, own.person.key)),
         )

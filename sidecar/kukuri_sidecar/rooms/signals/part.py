@@ -70,7 +70,7 @@ class TopicSignals(Part):
         if len(payload) > MAX_PAYLOAD_BYTES:
             text = f"a signal holds {MAX_PAYLOAD_BYTES} bytes, and this takes {len(payload)}: send a message"
             raise MessageTooLarge(text, limit=MAX_PAYLOAD_BYTES, size=len(payload))
-        if not access.is_admitted:
+        if access.is_outdated or not access.is_admitted:
             access.require_writer()
         access.require_allowed("post")
         return self.sender.send(key, payload)
