@@ -1018,8 +1018,8 @@ export interface FollowParams {
 
 /** Default options and limits for gossip topics. */
 export interface GossipConfig {
-  /** Default of `mode` in `topic.join`: whether messages are signed. Default: "auto". */
-  mode?: "auto" | "raw" | "signed";
+  /** Default of `mode` in `topic.join`: whether messages are signed. null: `signed` with `allow_unsigned`. Default: null. */
+  mode?: "auto" | "raw" | "signed" | null;
   /** Default of `max_message_bytes` in `topic.join`. All members of a topic must use the same value; that of iroh-gossip is 4096, so use more only if all members are yours. Default: 4096. */
   max_message_bytes?: number;
   /** Let sidecars recognise each other. This makes hole punching possible and messages faster; other iroh programs do not notice it. Default: true. */
@@ -3317,7 +3317,7 @@ export interface TopicJoinParams {
   topic_id?: string | null;
   /** Peers that may already be in the topic: endpoint ids, `<id>@host:port` or tickets. Not needed if `rendezvous` can find members. Default: []. */
   bootstrap?: Array<string>;
-  /** `raw`: messages are plain bytes. `auto`: send plain bytes, but sign a repeated payload and verify signed messages of others. `signed`, the best choice between sidecars: sign every message, and accept only validly signed ones. null: `gossip.mode` of the configuration. Cannot change while the topic is joined. Default: null. */
+  /** `raw`: messages are plain bytes. `auto`: send plain bytes, but sign a repeated payload and verify signed messages of others. `signed`, the best choice between sidecars: sign every message, and accept only validly signed ones. null: keep the setting. A new topic takes the invitation's, or else `gossip.mode` of the configuration, or else `signed` with `allow_unsigned`. Cannot change while the topic is joined. Default: null. */
   mode?: "auto" | "raw" | "signed" | null;
   /** Maximum size of a message on the wire; all members must use the same value. null: `gossip.max_message_bytes` of the configuration. Cannot change while the topic is joined. Default: null. */
   max_message_bytes?: number | null;
@@ -3325,7 +3325,7 @@ export interface TopicJoinParams {
   remember?: boolean | null;
   /** How to search for members. null: keep the setting, which for a new topic is the configured one. A new value replaces the old one as a whole. Default: null. */
   rendezvous?: RendezvousParams | null;
-  /** true: in mode `signed`, also deliver and forward unsigned messages, with `verified` false. null: keep the setting, which is false for a new topic. Default: null. */
+  /** true: in mode `signed`, also deliver and forward unsigned messages, with `verified` false. null: false if this join names a `mode`. Otherwise keep the setting, which for a new topic is the invitation's, or else true if it is public and `gossip.mode` is not set. Default: null. */
   allow_unsigned?: boolean | null;
   /** Signed messages per second that one author, this node included, may publish in the topic; give all members the same value. A faster author is heard at about this rate, with gaps. 0: only `limits` apply. null: keep the setting, which is 0 for a new topic. Default: null. */
   author_per_s?: number | null;

@@ -944,8 +944,8 @@ class FollowParams(_FollowParams, total=False):
 
 class GossipConfig(TypedDict, total=False):
     """Default options and limits for gossip topics."""
-    mode: Literal["auto", "raw", "signed"]
-    """Default of `mode` in `topic.join`: whether messages are signed."""
+    mode: Literal["auto", "raw", "signed"] | None
+    """Default of `mode` in `topic.join`: whether messages are signed. null: `signed` with `allow_unsigned`."""
     max_message_bytes: int
     """Default of `max_message_bytes` in `topic.join`. All members of a topic must use the same value; that of iroh-gossip is 4096, so use more only if all members are yours."""
     announce_capabilities: bool
@@ -3074,7 +3074,7 @@ class TopicJoinParams(TypedDict, total=False):
     bootstrap: list[str]
     """Peers that may already be in the topic: endpoint ids, `<id>@host:port` or tickets. Not needed if `rendezvous` can find members."""
     mode: Literal["auto", "raw", "signed"] | None
-    """`raw`: messages are plain bytes. `auto`: send plain bytes, but sign a repeated payload and verify signed messages of others. `signed`, the best choice between sidecars: sign every message, and accept only validly signed ones. null: `gossip.mode` of the configuration. Cannot change while the topic is joined."""
+    """`raw`: messages are plain bytes. `auto`: send plain bytes, but sign a repeated payload and verify signed messages of others. `signed`, the best choice between sidecars: sign every message, and accept only validly signed ones. null: keep the setting. A new topic takes the invitation's, or else `gossip.mode` of the configuration, or else `signed` with `allow_unsigned`. Cannot change while the topic is joined."""
     max_message_bytes: int | None
     """Maximum size of a message on the wire; all members must use the same value. null: `gossip.max_message_bytes` of the configuration. Cannot change while the topic is joined."""
     remember: bool | None
@@ -3082,7 +3082,7 @@ class TopicJoinParams(TypedDict, total=False):
     rendezvous: RendezvousParams | None
     """How to search for members. null: keep the setting, which for a new topic is the configured one. A new value replaces the old one as a whole."""
     allow_unsigned: bool | None
-    """true: in mode `signed`, also deliver and forward unsigned messages, with `verified` false. null: keep the setting, which is false for a new topic."""
+    """true: in mode `signed`, also deliver and forward unsigned messages, with `verified` false. null: false if this join names a `mode`. Otherwise keep the setting, which for a new topic is the invitation's, or else true if it is public and `gossip.mode` is not set."""
     author_per_s: int | None
     """Signed messages per second that one author, this node included, may publish in the topic; give all members the same value. A faster author is heard at about this rate, with gaps. 0: only `limits` apply. null: keep the setting, which is 0 for a new topic."""
     history: HistoryParams | None

@@ -51,8 +51,8 @@ def topics(count: int) -> float:
         before = cpu_seconds(first.pid) + cpu_seconds(second.pid)
         ids = [number.to_bytes(32, "big").hex() for number in range(count)]
         for number, topic in enumerate(ids):
-            first.call(request("topic.join", {"topic_id": topic}))
-            second.write(request("topic.join", {"topic_id": topic, "bootstrap": [address]}, number))
+            first.call(request("topic.join", join := {"topic_id": topic, "mode": "auto"}))
+            second.write(request("topic.join", {**join, "bootstrap": [address]}, number))
         waiting = set(ids)
         while waiting:
             line = second.read_line()

@@ -67,8 +67,8 @@ async def outage(stack, case, relay, version, records, starts):
         friends = [await stack.enter_async_context(version(config=config)) for _ in range(2)]
     await anyio.sleep(3)
     topic_id = os.urandom(32).hex()
-    await friends[0].join(topic_id)
-    await friends[1].join(topic_id, (await friends[0].call("node.ticket"))["ticket"])
+    await friends[0].join(topic_id, mode="auto")
+    await friends[1].join(topic_id, (await friends[0].call("node.ticket"))["ticket"], mode="auto")
     assert await pause_s(friends, topic_id) < inf
     for _, other in others:
         other.send_signal(signal.SIGCONT)

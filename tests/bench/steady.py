@@ -54,6 +54,7 @@ async def crowd(peers: int, topics: int) -> None:
     from kukuri_sidecar.assembly.node import Node
     from kukuri_sidecar.assembly.startup import NodeOptions
     from kukuri_sidecar.events import Event
+    from kukuri_sidecar.node.topics.envelopes import Mode
     from kukuri_sidecar.node.topics.settings import JoinRequest
     from kukuri_sidecar.wire.ids import TopicId
 
@@ -68,7 +69,7 @@ async def crowd(peers: int, topics: int) -> None:
             one = await Node.open(NodeOptions(ephemeral=True, config=config), ignore)
             await tasks.start(one.run)
             await one.topics.join(
-                JoinRequest(TopicId.from_hex(topic_id(number % topics)), None, (), None, None)
+                JoinRequest(TopicId.from_hex(topic_id(number % topics)), None, (), Mode.AUTO, None)
             )
             nodes.append(one)
         print(json.dumps([f"{one.endpoint_id.hex()}@{one.endpoint.bound[0]}" for one in nodes]), flush=True)
@@ -189,10 +190,10 @@ async def measure(options: argparse.Namespace) -> list[Row]:
             contacts = await idle_crowd(stack, there, options.peers - len(loud), options.topics)
             host = await stack.enter_async_context(node(config=config, prefix=here.prefix, frozen=True))
             for number in range(options.topics):
-                await host.join(topic_id(number), *contacts[number :: options.topics])
+                await host.join(topic_id(number), *contacts[number :: options.topics], mode="auto")
             for contact in contacts:  # a topic of six does not need all pairs connected
                 await host.call("peer.connect", peer=contact)
-            await host.join(topic_id(options.topics), *(one.address for one in loud))
+            await host.join(topic_id(options.topics), *(one.address for one in loud), mode="auto")
             await anyio.sleep(SETTLE_S)
             for number, talker in enumerate(loud):
                 words = {"size": MESSAGE_BYTES, "seed": number, "rate_per_s": options.rate / options.talkers}

@@ -54,7 +54,7 @@ class Pair(Protocol):
 
 
 class SidecarPair:
-    """Two sidecars in one topic.
+    """Two sidecars in one topic, which is unsigned unless `join` has a mode or a key.
 
     `join` has further params of `topic.join`. With `profiles` each start makes new profiles in that folder.
     With `relay` both are connected to that, although their messages go directly.
@@ -70,7 +70,10 @@ class SidecarPair:
         profiles: Path | None = None,
         relay: Relay | None = None,
     ) -> None:
-        self._join = {**({} if "key_hex" in (join or {}) else {"topic_id": TOPIC}), **(join or {})}
+        self._join = {
+            **({} if "key_hex" in (join or {}) else {"topic_id": TOPIC, "mode": "auto"}),
+            **(join or {}),
+        }
         self._limits = limits or {}
         self._profiles = profiles
         self._relay = relay

@@ -72,3 +72,20 @@ async def test_a_keeper_hands_back_what_it_cannot_read(first: str) -> None:
         await member.call("topic.join", **params, bootstrap=[keeper.address])
         await reads(member, topic, b"confidential")
         assert keeper.messages(topic) == []
+
+
+@pytest.mark.last_release
+async def test_members_who_name_no_mode_talk_in_both_directions(first: str) -> None:
+    async with pair(first) as (ada, ben):
+        topic = (await ada.call("topic.join", topic="garden"))["topic_id"]
+        await ben.call("topic.join", topic="garden", bootstrap=[ada.address])
+        assert {(await topic_info(host, topic))["mode"] for host in (ada, ben)} == {"auto", "signed"}
+        await are_neighbors(topic, ada, ben)
+        for one, other, name in ((ada, ben, "Ada"), (ben, ada, "Ben")):
+            # The release signs a repeat, and we send a burst in batches.
+            words = [name.encode()] * 2 + [f"{name} {number}".encode() for number in range(198)]
+            for start in range(0, len(words), 50):
+                await one.publish_batch(topic, words[start : start + 50])
+            assert sorted(await other.wait_messages(topic, len(words))) == sorted(words)
+        for host in (ada, ben):
+            assert not {"topic.gap", "topic.invalid", "topic.mismatch"} & {one["type"] for one in host.events}

@@ -12,6 +12,8 @@ from rpc.transcripts import Json, Transcript, parse
 
 pytestmark = pytest.mark.long
 
+# These show unsigned topics without naming a mode, so they take the upgrade step: `gossip.mode` is `auto`.
+UNSIGNED = ("limits", "meeting", "topic", "wishes")
 # The answers that differ, by transcript and request id. Each has its upgrade step in CHANGELOG.md.
 EXCEPTIONS: set[tuple[str, int]] = set()
 
@@ -37,6 +39,8 @@ def differences(path: Path, folder: Path) -> dict[tuple[str, Json], str]:
                 hosts[whose] = stack.enter_context(Host())
             host = hosts[whose]
             if kind == "-->":
+                if path.stem in UNSIGNED:
+                    text = text.replace('"config":{', '"config":{"gossip":{"mode":"auto"},')
                 host.send(transcript.written(text))
             elif kind == "<--":
                 if difference := transcript.difference(wanted := parse(text), host.read()):

@@ -37,9 +37,9 @@ async def ours() -> AsyncIterator[Sidecar]:
 
 @pytest.fixture
 async def topic(ours: Sidecar) -> AsyncIterator[str]:
-    """A joined topic without neighbours."""
+    """A joined, unsigned topic without neighbours."""
     topic_id = secrets.token_hex(32)
-    await ours.join(topic_id)
+    await ours.join(topic_id, mode="auto")
     yield topic_id
     await ours.call("topic.leave", topic_id=topic_id)
 

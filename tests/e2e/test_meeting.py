@@ -276,7 +276,12 @@ async def test_what_the_lists_say_is_what_was_seen() -> None:
         for host in (a, b, c):
             others = sorted(other.endpoint_id for other in (a, b, c) if other is not host)
             row = await topic_info(host, topic)
-            assert (row["name"], row["state"], row["mode"], row["path"]) == (name, "joined", "auto", "direct")
+            assert (row["name"], row["state"], row["mode"], row["path"]) == (
+                name,
+                "joined",
+                "signed",
+                "direct",
+            )
             assert sorted(row["neighbors"]) == others
             assert (row["known_peers"], row["next_attempt_at_ms"], row["lagged"]) == (2, None, 0)
             assert not row["remember"]

@@ -39,7 +39,7 @@ async def test_equal_payloads_are_heard_or_refused_by_name(mode: str) -> None:
 async def test_a_message_above_our_limit_is_reported_and_the_link_stays() -> None:
     topic = new_topic()
     async with nodes(2) as (a, b):
-        await a.call("topic.join", topic_id=topic, max_message_bytes=65_536)
+        await a.call("topic.join", topic_id=topic, mode="auto", max_message_bytes=65_536)
         await b.join(topic, a.address)
         await are_neighbors(topic, a, b)
         await a.publish(topic, bytes(20_000))

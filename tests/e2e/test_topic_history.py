@@ -82,7 +82,7 @@ async def test_the_largest_messages_that_are_kept() -> None:
 async def test_refusals() -> None:
     topic = new_topic()
     async with node() as host:
-        await refused(host, "mode_mismatch", "topic.join", topic_id=topic, history={})
+        await refused(host, "mode_mismatch", "topic.join", topic_id=topic, mode="auto", history={})
         await refused(host, "unknown_topic", "topic.history", topic_id=topic)
         await host.join(topic, mode="signed")
         await refused(host, "mode_mismatch", "topic.history", topic_id=topic)

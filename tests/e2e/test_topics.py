@@ -33,8 +33,8 @@ async def test_a_thousand_messages_along_a_line(seed: int) -> None:
     async with AsyncExitStack() as stack:
         a, c = await stack.enter_async_context(nodes(2, config=LINE_END))
         b = await stack.enter_async_context(node())
-        await meet(topic, a, b)
-        await meet(topic, c, b)
+        await meet(topic, a, b, mode="auto")
+        await meet(topic, c, b, mode="auto")
         await publish_all(a, topic, sent)
         for host in (b, c):
             assert await host.wait_messages(topic, len(sent)) == sent
@@ -131,7 +131,7 @@ async def test_the_same_content_twice() -> None:
     """Two message ids, delivered twice; each confirm is answered."""
     topic = new_topic()
     async with nodes(2) as (a, b):
-        await meet(topic, a, b)
+        await meet(topic, a, b, mode="auto")
         both = await a.publish_batch(topic, [b"again", b"again"], confirm=True)
         assert len({published["message_id"] for published in both}) == 2
         for published in both:
@@ -145,7 +145,7 @@ async def test_a_message_that_is_only_announced_is_acknowledged_once_it_is_fetch
     """Both publish the same at once: each has the other's copy already and asks for announcements only."""
     topic = new_topic()
     async with nodes(2) as (a, b):
-        await meet(topic, a, b)
+        await meet(topic, a, b, mode="auto")
         for _ in range(5):
             same = [secrets.token_bytes(16) for _ in range(10)]
             async with anyio.create_task_group() as tasks:
@@ -267,7 +267,7 @@ async def test_a_host_that_stops_reading_gets_an_exact_count() -> None:
     topic, count = new_topic(), 20_000
     fast = {"limits": {"publish_per_s": 100_000, "messages_per_s_per_peer": 100_000}}
     async with nodes(2, config=fast) as (a, b):
-        await meet(topic, a, b)
+        await meet(topic, a, b, mode="auto")
         await b.wait("topic.state", topic_id=topic, state="joined")  # from now on the topic has only messages
         b.stop_reading()
         memory = resident_bytes(b)

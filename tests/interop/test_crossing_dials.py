@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import AsyncExitStack
+from functools import partial
 
 import anyio
 import pytest
@@ -28,7 +29,7 @@ async def test_both_join_at_once_and_talk_on() -> None:
 
         async def cross(topic: str, rust: RustPeer) -> None:
             async with anyio.create_task_group() as tasks:
-                tasks.start_soon(ours.join, topic, rust.address)
+                tasks.start_soon(partial(ours.join, mode="auto"), topic, rust.address)
                 tasks.start_soon(rust.join, topic, [ours.address])
 
         async with anyio.create_task_group() as tasks:

@@ -121,7 +121,7 @@ async def test_gossip_between_rust_and_a_sidecar_that_know_nothing_but_ids(nodes
     topic = secrets.token_hex(32)
     async with rust_peer(dht=nodes) as rust, node(config=dht(nodes, rendezvous={"schemes": []})) as ours:
         await rust.join(topic)
-        await ours.join(topic, rust.endpoint_id)
+        await ours.join(topic, rust.endpoint_id, mode="auto")
         await ours.wait("topic.state", topic_id=topic, state="joined", timeout_s=30)
         await ours.publish(topic, b"found you")
         assert await rust.received(topic) == b"found you"

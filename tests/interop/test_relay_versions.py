@@ -47,7 +47,7 @@ async def talk(url: str) -> None:
         node(config={"relay": {"mode": "only", "urls": [url.removesuffix("/")]}}) as ours,
     ):
         await rust.join(TOPIC)
-        await ours.join(TOPIC, rust.ticket)
+        await ours.join(TOPIC, rust.ticket, mode="auto")
         await ours.wait("topic.state", state="joined")
         await ours.publish(TOPIC, b"relayed")
         assert await rust.received(TOPIC) == b"relayed"

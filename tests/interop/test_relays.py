@@ -45,7 +45,7 @@ async def test_everybody_reaches_everybody_through_a_relay(relay: Relay) -> None
         assert hub.ready["addresses"] == []
         await hub.join(TOPIC)
         ours = await stack.enter_async_context(node(config=config))
-        await ours.join(TOPIC, hub.ticket)
+        await ours.join(TOPIC, hub.ticket, mode="auto")
         reached = await ours.wait("peer.state", state="connected", endpoint_id=hub.endpoint_id)
         assert reached["path"] == "relay"
         if (await ours.call("node.info"))["relay_url"] is None:
@@ -80,7 +80,7 @@ async def test_a_rust_node_on_our_relay_is_reached_without_a_record(relay: Relay
         port = silent.extra(anyio.abc.SocketAttribute.local_port)
         name = f"{rust.endpoint_id}@127.0.0.1:{port}" if has_address else rust.endpoint_id
         assert (await ours.call("peer.connect", peer=name))["path"] == "relay"
-        await ours.join(TOPIC, name)
+        await ours.join(TOPIC, name, mode="auto")
         await ours.wait("topic.state", state="joined")
         await ours.publish(TOPIC, b"by the id alone")
         assert await rust.received(TOPIC) == b"by the id alone"
@@ -96,7 +96,7 @@ async def test_a_rust_server_follows_us_to_a_direct_way() -> None:
         await rust.join(TOPIC)
         ticket = relayed(rust.endpoint_id, url)
         await ours.call("peer.connect", peer=ticket)
-        await ours.join(TOPIC, ticket)
+        await ours.join(TOPIC, ticket, mode="auto")
         await ours.wait("peer.state", state="connected", endpoint_id=rust.endpoint_id, path="direct")
         await ours.wait("topic.state", state="joined")
         await ours.publish(TOPIC, b"directly")
@@ -116,7 +116,7 @@ async def test_a_rust_node_that_dialled_us_through_the_relay_is_dialled_directly
     ):
         if (await ours.call("node.info"))["relay_url"] is None:
             await ours.wait("node.changed", relay_url=url)
-        await ours.join(TOPIC)
+        await ours.join(TOPIC, mode="auto")
         await rust.join(TOPIC, [relayed(ours.endpoint_id, url)])
         await ours.wait("peer.state", state="connected", endpoint_id=rust.endpoint_id, path="relay")
         await rust.wait("neighbor_up")
@@ -141,7 +141,7 @@ async def test_a_restart_of_the_relay_is_a_pause() -> None:
             node(config={"relay": {"mode": "only", "urls": [url]}}) as ours,
         ):
             await rust.join(TOPIC)
-            await ours.join(TOPIC, rust.ticket)
+            await ours.join(TOPIC, rust.ticket, mode="auto")
             await rust.wait("neighbor_up")
             await ours.wait("topic.state", state="joined")
             await relay.kill()

@@ -15,7 +15,7 @@ async def test_a_rust_node_takes_none_and_stays_a_neighbour(anyio_backend: str) 
     async with rust_peer() as rust, nodes(2) as (one, two):
         await rust.join(topic, [])
         for host in (one, two):
-            await host.join(topic, rust.address)
+            await host.join(topic, rust.address, mode="auto")
             await host.wait("topic.neighbor_up", endpoint_id=rust.endpoint_id)
         assert await refused(one, "unsupported_by_peer", "peer.send", **to(rust)) == {"reason": "plain_iroh"}
         await one.call("peer.connect", peer=two.address)

@@ -23,9 +23,12 @@ def anyio_backend() -> str:
 
 async def meet(dialer: Sidecar | RustPeer, listener: Sidecar | RustPeer, topic: str = TOPIC) -> None:
     """Let both join the topic; `dialer` gets the other's address."""
-    await listener.join(topic) if isinstance(listener, Sidecar) else await listener.join(topic, [])
+    if isinstance(listener, Sidecar):
+        await listener.join(topic, mode="auto")
+    else:
+        await listener.join(topic, [])
     if isinstance(dialer, Sidecar):
-        await dialer.join(topic, listener.address)
+        await dialer.join(topic, listener.address, mode="auto")
     else:
         await dialer.join(topic, [listener.address])
     for side in (dialer, listener):
@@ -90,7 +93,7 @@ async def test_a_rust_node_reads_past_the_trees_of_sidecars() -> None:
         hosts = [await stack.enter_async_context(node(frozen=True)) for _ in range(3)]
         await rust.join(TOPIC, [])
         for index, host in enumerate(hosts):
-            await host.join(TOPIC, rust.address, *(other.address for other in hosts[:index]))
+            await host.join(TOPIC, rust.address, *(other.address for other in hosts[:index]), mode="auto")
         for host in hosts:
             for _ in range(3):
                 await host.wait("topic.neighbor_up")
@@ -116,7 +119,7 @@ async def test_three_rust_nodes_and_three_sidecars_share_a_topic() -> None:
             await rust.join(TOPIC, [first.address])
             await rust.wait("neighbor_up")
         for host in ours:
-            await host.join(TOPIC, first.address)
+            await host.join(TOPIC, first.address, mode="auto")
             await host.wait("topic.neighbor_up")
         sent = Counter()
         for index, rust in enumerate(rusts):
@@ -140,7 +143,7 @@ async def test_a_rust_node_leaves_returns_and_is_killed() -> None:
     """Each departure is reported with its reason, and the topic recovers when the node returns."""
     secret = "11" * 32
     async with node(frozen=True) as ours:
-        await ours.join(TOPIC)
+        await ours.join(TOPIC, mode="auto")
         async with rust_peer(secret_hex=secret) as rust:
             await rust.join(TOPIC, [ours.address])
             await ours.wait("topic.neighbor_up", endpoint_id=rust.endpoint_id)

@@ -45,14 +45,14 @@ async def test_with_a_rust_node():
                 await ours.wait("topic.message", topic_id=topic)
 
             await rust.join(THEIRS)
-            await ours.join(THEIRS, rust.address)
+            await ours.join(THEIRS, rust.address, mode="auto")
             await talk(THEIRS, b"one")
-            await ours.join(OURS)
+            await ours.join(OURS, mode="auto")
             await rust.join(OURS, [ours.address])
             await talk(OURS, b"two")
             await falls_silent(ours)
             # A Rust node answers a second Join only if we have replied to its first answer.
             await ours.call("topic.leave", topic_id=THEIRS)
             await rust.wait("neighbor_down", topic_id=THEIRS)
-            await ours.join(THEIRS, rust.address)
+            await ours.join(THEIRS, rust.address, mode="auto")
             await talk(THEIRS, b"three")

@@ -66,7 +66,7 @@ def dht_config(dht: str) -> dict[str, Any]:
 
 async def join(ours: Sidecar, topic: str, secret: str = SECRET) -> str:
     rendezvous = {"schemes": ["tracker"], "secret_b64": secret_b64(secret)}
-    answer = await ours.call("topic.join", topic=topic, derive="sha512", rendezvous=rendezvous)
+    answer = await ours.call("topic.join", topic=topic, derive="sha512", mode="auto", rendezvous=rendezvous)
     return str(answer["topic_id"])
 
 

@@ -62,8 +62,12 @@ class IrohPair:
     async def join(self, *, we_dial: bool = True) -> None:
         caller, called = (self.ours, self.rust) if we_dial else (self.rust, self.ours)
         ticket = relayed_ticket(called, self.relay)
-        await called.join(TOPIC)
-        await caller.join(TOPIC, ticket if we_dial else [ticket])
+        if we_dial:
+            await called.join(TOPIC)
+            await caller.join(TOPIC, ticket, mode="auto")
+        else:
+            await called.join(TOPIC, mode="auto")
+            await caller.join(TOPIC, [ticket])
         await self.rust.wait("neighbor_up")
         await self.ours.wait("topic.state", PATIENCE_S, state="joined")
 

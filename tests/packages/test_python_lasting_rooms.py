@@ -164,3 +164,13 @@ def test_so_many_spellings_and_peers_are_kept_with_the_first_and_the_key(over):
     assert (2 + len(others), len(first["bootstrap"])) == (MAX_WAYS + min(0, over), MAX_PEERS + min(0, over))
     assert (first["topic_id"], second["key_hex"]) == ("first", KEY)
     assert others[-1]["invitation"] == ways[-1]["invitation"]
+
+
+def test_a_plain_topic_is_no_remembered_room_and_keeps_its_unsigned_members(open_node, tmp_path):
+    with open_node(data_dir=tmp_path) as node:
+        plain = node.call("topic.join", topic="plain", remember=True)["topic_id"]
+        node.call("topic.join", topic="signed", mode="signed", remember=True)
+        node.join("mixed", remember=True, params={"allow_unsigned": True})
+    node = open_node(data_dir=tmp_path)
+    assert sorted(room.name for room in node.remembered()) == ["mixed", "signed"]
+    assert node.call("topic.list", topic_ids=[plain])["topics"][0]["allow_unsigned"]

@@ -56,7 +56,7 @@ class Member:
 
     async def join(self, *bootstrap: str) -> None:
         if isinstance(self.host, Sidecar):
-            await self.host.join(TOPIC, *bootstrap)
+            await self.host.join(TOPIC, *bootstrap, mode="auto")
         else:
             await self.host.join(TOPIC, bootstrap)
 

@@ -54,7 +54,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("node.set_offline", {"offline": False}),
     ("diagnostics.run", {"checks": ["dht.enabled"]}),
     ("events.subscribe", {"types": []}),
-    ("topic.join", {"topic_id": TOPIC}),
+    ("topic.join", {"topic_id": TOPIC, "mode": "auto"}),
     ("topic.publish", {"topic_id": TOPIC, "payload_b64": "aGVsbG8=", "if_isolated": "queue"}),
     ("topic.list", {}),
     ("topic.join", {"topic_id": "68" * 32, "mode": "signed", "history": {}, "presence": {}, "state": {}}),

@@ -22,6 +22,7 @@ from kukuri_sidecar.events import (
     TopicMessageEvent,
     TopicPublishedEvent,
 )
+from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.wire.hashes import message_id
 from sim.nodes import Node, World, simulated_world, until
 
@@ -35,7 +36,7 @@ DEATHS = ([3], [6], [2, 2, 2])  # number of deaths per wave
 async def swarm(world: World, rng: Random) -> list[Node]:
     nodes = [await world.node() for _ in range(SWARM)]
     for i, node in enumerate(nodes):
-        await node.join(*(other.hint for other in rng.sample(nodes[:i], min(i, 2))))
+        await node.join(*(other.hint for other in rng.sample(nodes[:i], min(i, 2))), mode=Mode.AUTO)
         await anyio.sleep(rng.random())
     await until(lambda: all(node.neighbors() >= 2 for node in nodes), 60)
     await anyio.sleep(LIVED_S)

@@ -168,7 +168,7 @@ test("the chat says why it does not show an unsigned line", async (t) => {
   const sender = Sidecar.spawn({ command, env });
   t.after(() => sender.close());
   await sender.call("initialize", initialize);
-  const { topic_id } = await sender.call("topic.join", { topic: "plain", bootstrap: [ticket] });
+  const { topic_id } = await sender.call("topic.join", { topic: "plain", mode: "auto", bootstrap: [ticket] });
   await sender.call("topic.publish", { topic_id, payload_b64: btoa("hello"), if_isolated: "queue" });
   await anna.until(/unsigned lines are not shown/);
 });

@@ -148,3 +148,15 @@ test("a room warns when a limit that was left out drops a message", LIMIT, async
   while (!trimmed().length) await sleep(10, undefined, { signal: t.signal });
   assert.match(trimmed()[0], /^room "diary": /);
 });
+
+test("a plain topic is no remembered room, and keeps its unsigned members", LIMIT, async (t) => {
+  const dataDir = join(folder, "plain");
+  const first = await open(t, { dataDir });
+  const { topic_id } = await first.call("topic.join", { topic: "plain", remember: true });
+  await first.call("topic.join", { topic: "signed", mode: "signed", remember: true });
+  await first.join("mixed", { remember: true, params: { allow_unsigned: true } });
+  await first.close();
+  const node = await open(t, { dataDir });
+  assert.deepEqual((await node.remembered()).map(({ name }) => name).sort(), ["mixed", "signed"]);
+  assert.equal((await node.call("topic.list", { topic_ids: [topic_id] })).topics[0].allow_unsigned, true);
+});

@@ -117,7 +117,7 @@ class Life:
         await self.ada.call(
             "topic.join", topic="lobby", mode="signed", max_message_bytes=8_192, remember=True
         )
-        await self.ada.join("5a" * 32, remember=True, rendezvous={"secret_b64": "c2VjcmV0"})
+        await self.ada.join("5a" * 32, mode="auto", remember=True, rendezvous={"secret_b64": "c2VjcmV0"})
         self.saved["ticket"] = (await self.ada.call("node.ticket"))["ticket"]
 
     async def history(self) -> None:

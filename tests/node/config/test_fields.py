@@ -65,7 +65,7 @@ def test_the_defaults_are_the_contracts() -> None:
     )
     assert (connect.backoff_min_ms, connect.backoff_max_ms) == (500, 1_800_000)
     assert (config.gossip.mode, config.gossip.max_message_bytes, config.gossip.active_view) == (
-        "auto",
+        None,
         4096,
         5,
     )

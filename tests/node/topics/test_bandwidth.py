@@ -12,6 +12,7 @@ import pytest
 from kukuri_sidecar.errors import RateLimited
 from kukuri_sidecar.node.config.layers import resolve
 from kukuri_sidecar.node.states import TopicState
+from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.wire.ids import TopicId
 from sim.nodes import TOPIC, Node, World, simulated_world, until
 
@@ -28,8 +29,8 @@ async def world(rng: Random) -> AsyncIterator[World]:
 
 async def pair(world: World, **config: object) -> tuple[Node, Node]:
     a, b = await world.node(**config), await world.node()
-    await b.join()
-    await a.join(b.hint)
+    await b.join(mode=Mode.AUTO)
+    await a.join(b.hint, mode=Mode.AUTO)
     await until(lambda: a.neighbors() == b.neighbors() == 1, 1)
     return a, b
 
@@ -65,8 +66,8 @@ async def test_a_cap_is_shared_by_all_peers_fairly(world: World) -> None:
     others = [await world.node() for _ in range(4)]
     for index, other in enumerate(others):
         topic_id = TopicId(bytes([index]) * 32)
-        await hub.join(topic_id=topic_id)
-        await other.join(hub.hint, topic_id=topic_id)
+        await hub.join(topic_id=topic_id, mode=Mode.AUTO)
+        await other.join(hub.hint, topic_id=topic_id, mode=Mode.AUTO)
     await until(lambda: all(topic.neighbors for topic in hub.topics.list(None) if topic.topic_id != TOPIC), 2)
 
     async def say(index: int) -> None:
@@ -139,9 +140,9 @@ async def test_what_was_not_passed_on_in_time_is_asked_for_later(world: World) -
     hub = await world.node(bandwidth={"up_bytes_per_s": 10_000})
     one, two = await world.node(), await world.node()
     world.chain(one, hub, two)
-    await hub.join()
-    await one.join(hub.hint)
-    await two.join(hub.hint)
+    await hub.join(mode=Mode.AUTO)
+    await one.join(hub.hint, mode=Mode.AUTO)
+    await two.join(hub.hint, mode=Mode.AUTO)
     await until(lambda: hub.neighbors() == 2 and one.neighbors(), 2)
     said, _ = await flood(one, 1, 60_000)
     await until(lambda: len(two.received) == len(said), 30)

@@ -82,7 +82,7 @@ async def test_a_repeat_is_known_after_leaving_and_joining_again(world: World) -
     await anyio.sleep(40)
     await a.topics.leave(TOPIC)
     await anyio.sleep(10)
-    await a.join(b.hint)
+    await a.join(b.hint, mode=Mode.AUTO)
     a.publish(b"hi", queue=True)
     await until(lambda: b.received == [b"hi", b"hi"], 30)
     await anyio.sleep(100)
@@ -91,11 +91,11 @@ async def test_a_repeat_is_known_after_leaving_and_joining_again(world: World) -
 
 async def test_queued_repeats_outlast_an_envelope_and_are_confirmed(world: World) -> None:
     a, b = await world.node(), await world.node()
-    await a.join()
+    await a.join(mode=Mode.AUTO)
     for _ in range(3):
         a.publish(b"hi", queue=True, ttl_s=300)
     await anyio.sleep(200)
-    await b.join(a.hint)
+    await b.join(a.hint, mode=Mode.AUTO)
     await until(lambda: len(outcomes(a)) == len(b.received) == 3, 10)
     assert b.received == [b"hi"] * 3
     assert outcomes(a) == [(message_id(b"hi").hex(), "acked")] * 3

@@ -45,13 +45,20 @@ def bare(annotation: Any) -> Any:
     return get_args(annotation)[0] if get_origin(annotation) is Annotated else annotation
 
 
+def choices(annotation: Any) -> tuple[str, ...]:
+    """Return the words among which a bare type chooses, also if it may be null; () for any other type."""
+    if type(None) in get_args(annotation):
+        annotation = get_args(annotation)[0]
+    return get_args(annotation) if get_origin(annotation) is Literal else ()
+
+
 def allowed(annotation: Any) -> str:
     """Describe the values that a field accepts."""
     meta = Meta()
     if get_origin(annotation) is Annotated:
         annotation, meta = get_args(annotation)[:2]
-    if get_origin(annotation) is Literal:
-        return "one of " + ", ".join(get_args(annotation))
+    if words := choices(annotation):
+        return "one of " + ", ".join(words)
     if get_origin(annotation) is list:
         return f"a list of at most {meta.max_length} strings"
     if annotation is int:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from typing import Any, Literal, get_args, get_origin
+from typing import Any, get_args, get_origin
 
-from kukuri_sidecar.node.config.field_types import bare, leaves
+from kukuri_sidecar.node.config.field_types import bare, choices, leaves
 from kukuri_sidecar.node.config.fields import OFF, PEER_LISTS
 
 BOOLEANS = {
@@ -57,4 +57,4 @@ def _scalar(text: str, annotation: Any) -> object:
         return int(text)
     if word == "null" and type(None) in get_args(annotation):
         return None
-    return word if get_origin(annotation) is Literal else text
+    return word if choices(annotation) else text
