@@ -9,6 +9,7 @@ from functools import partial
 import pytest
 
 from kits.account_kit import family, group, members, start, until
+from kits.named_rows import table
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket
@@ -231,6 +232,61 @@ async def test_a_direct_connection_of_a_stranger_does_not_follow_into_the_next_n
     assert not connection.is_closed
     ada.move()
     await pester(eve, ada)
+    assert sent(ada, eve) == 0
+
+
+async def called_directly(town):
+    """Return Ada, and a stranger who has called her address and keeps that connection."""
+    ada, eve = await gather(start(town, router="open"), start(town))
+    await sleep(5)
+    port = ada.sidecar.node.local.addresses()[0].port
+    await eve.call("peer.connect", peer=f"{ada.id}@{ada.router.ip}:{port}")
+    assert await is_direct(eve, ada)
+    return ada, eve
+
+
+@in_town
+async def test_a_direct_connection_of_a_stranger_does_not_show_an_unnoticed_new_address(town):
+    sent = watch(town)
+    ada, eve = await called_directly(town)
+    await sleep(1)
+    ada.router.restart()
+    await sleep(40)
+    assert sent(ada, eve) == 0
+
+
+@in_town
+async def test_a_strangers_packet_from_before_a_sleep_is_not_answered_in_the_next_network(town):
+    sent = watch(town)
+    ada, eve = await called_directly(town)
+    await sleep(0.1)
+    ada.sleep()
+    await sleep(5)
+    ada.move()
+    ada.wake()
+    await ada.call("peer.disconnect", endpoint_id=eve.id)
+    await sleep(10)
+    assert sent(ada, eve) == 0
+
+
+@table("way", {"her file was fetched": "file", "she was found at the pkarr relay": "pkarr"})
+@in_town
+async def test_a_public_rooms_member_is_a_stranger_after_our_leave(town, way):
+    sent, config = watch(town), {"enable_dht": False, "rendezvous": {"pkarr": way == "pkarr"}}
+    eve = await start(town, config, router="none")
+    square = await eve.join(topic="square")
+    await sleep(10)
+    ada = await start(town, config)
+    await ada.join(**(await eve.invite(square) if way == "file" else {"topic": "square"}))
+    assert await town.talk([(square, [ada, eve])]) < 30
+    await eve.call("peer.connect", peer=ada.id)
+    if way == "file":
+        picture = await eve.call("blob.add", topic_id=square, data_b64="AAAA")
+        await ada.call("blob.get", topic_id=square, ticket=picture["ticket"])
+    await ada.call("topic.leave", topic_id=square, discard=True)
+    await sleep(6)
+    ada.move()
+    await pester(eve, ada, 1)
     assert sent(ada, eve) == 0
 
 

@@ -45,7 +45,7 @@ class Node:
         if is_named:
             book.note_named(PEER)
         config = msgspec.convert({"relay": {"urls": [OUR_RELAY]} | (relay or {})} | (config or {}), Config)
-        context = SimpleNamespace(config=config, timer_queue=self.timers)
+        context = SimpleNamespace(config=config, timer_queue=self.timers, wall_ms=lambda: 1000 * Node.now)
         records = PeerRecords({PEER: record} if record else {})
         self.exposure = Exposure(context, self, book, records, lambda: self)
 
@@ -130,6 +130,42 @@ def test_how_long_a_guest_qualifies(connects_after_s, is_closed, asked_after_s, 
         node.connections.append(Connection(PUBLIC, Node.now + connects_after_s, is_closed=is_closed))
     node.wait(asked_after_s)
     assert (node.exposure.may_see(PEER), node.exposure.may_see(OTHER)) == (may_see, False)
+
+
+@table(
+    "rooms, may_see",
+    {
+        "a guest of the room that we leave": ([b"left"], False),
+        "a guest of another room too": ([b"other", b"left"], True),
+        "a guest without a room too": ([None, b"left"], True),
+    },
+)
+def test_which_guests_a_leave_dismisses(rooms, may_see):
+    exposure = Node().exposure
+    for room in rooms:
+        exposure.welcome(PEER, room)
+    exposure.left(b"left")
+    assert exposure.may_see(PEER) == may_see
+
+
+@table(
+    "is_fellow, cause, after_s, may_prompt",
+    {
+        "a stranger": (False, None, 0, False),
+        "a member": (True, None, 0, True),
+        "just after a removal": (False, "removal", FAREWELL_S - 1, True),
+        "just after a leave": (False, "leave", FAREWELL_S - 1, True),
+        "after the farewell": (False, "leave", FAREWELL_S, False),
+        "the clock was set back": (False, "leave", -1, False),
+    },
+)
+def test_who_gets_more_than_answers(is_fellow, cause, after_s, may_prompt):
+    node = Node(is_fellow=is_fellow)
+    node.connect()
+    if cause:
+        node.exposure.dismiss(PEER) if cause == "removal" else node.exposure.left(b"room")
+    node.wait(after_s)
+    assert node.exposure.may_prompt(PEER, PUBLIC) == may_prompt
 
 
 def test_a_guest_is_announced_whenever_it_comes_to_qualify():

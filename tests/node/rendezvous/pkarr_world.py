@@ -35,7 +35,7 @@ class Member:
         secret = SecretKey(world.rng.randbytes(32))
         self.world, self.own_id, self.is_record_due = world, secret.endpoint_id, False
         self.neighbors = {}
-        self.exposure = SimpleNamespace(welcome=lambda _: None)
+        self.exposure = SimpleNamespace(welcome=lambda *_: None)
         self.home = SimpleNamespace(url="https://relay.test/", is_choosing=False)
         config = resolve({"host": {"pkarr": {"relays": [f"http://{address}.test"]}}}).config
         ahead_s = world.ahead_s + skew_s

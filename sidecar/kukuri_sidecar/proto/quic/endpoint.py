@@ -59,6 +59,7 @@ class EndpointCore:
         rng: Rng,
         counters: QuicCounters | None = None,
         line_rtt_s: Callable[[], float] = float,
+        may_prompt: Callable[[EndpointId, Address], bool] = lambda *_: True,
     ) -> None:
         """Create an endpoint that accepts the protocols in ``alpns``; an empty list refuses all clients."""
         # aioquic logs several lines per packet, some with peer-controlled text.
@@ -69,6 +70,8 @@ class EndpointCore:
         self.connections: dict[ConnectionCore, None] = {}
         self.flights = 0  # Incremented by ``transmit`` once for each connection that had datagrams to send.
         self.is_lasting: Callable[[str], bool] = lambda _alpn: False
+        self.woke_at = -inf  # When the last sleep ended that the clock has not counted.
+        self._may_prompt = may_prompt
         self._secret = secret
         self._alpns = list(alpns)
         self._limits = limits
@@ -273,9 +276,11 @@ class EndpointCore:
                 if connection.due != before or key not in self._timers:
                     self._timed[key] = connection
                     self._timers.set(key, connection.due)
-                if flight:
+                if flight and (
+                    permitted := connection.permitted(flight, now, self.woke_at, self._may_prompt)
+                ):
                     self.flights += 1
-                    out += flight
+                    out += permitted
                 if connection.is_over:
                     self._finish(connection, flight, now)
         self.counters.datagrams_out += len(out)

@@ -49,7 +49,7 @@ class Providers:
             # In a topic any member may have written the ticket, so its addresses are hearsay.
             peers.learn(wanted.ticket_peer, "gossip" if wanted.topic_id else "ticket", found_by="ticket")
             if self.topic and not self.topic.access.has_persons:  # That member can see our address anyway.
-                peers.exposure.welcome(wanted.ticket_peer.endpoint_id)
+                peers.exposure.welcome(wanted.ticket_peer.endpoint_id, self.topic.topic_id)
             place = 0 if wanted.asks == "author first" else len(self._named)
             self._named.insert(place, wanted.ticket_peer.endpoint_id)
             if not (wanted.is_cache or self._asks_only_chosen):
