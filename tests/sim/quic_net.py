@@ -170,6 +170,7 @@ class SimEndpoint:
         self.packet_bytes = 0  # If set, a write arrives in pieces of this size.
         self._busy_until = 0.0
         self.live: dict[SimConnection, None] = {}
+        self.leave_unneeded_relays = lambda: None  # There is no relay.
         self.dials: list[tuple[EndpointId, float]] = []
         self.relays: dict[str, SocketAddr] = {}  # the address that stands for the only peer behind each relay
         self._dialling: dict[EndpointId, list[SocketAddr]] = {}

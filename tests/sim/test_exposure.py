@@ -317,6 +317,24 @@ async def test_the_relay_of_a_removed_member_is_not_called(town):
 
 
 @in_town
+async def test_the_relay_of_a_removed_member_is_left_although_she_goes_on_calling_there(town):
+    ada, eve = await gather(start(town), start(town, {"enable_dht": False, "relay": {"urls": [FOREIGN]}}))
+    relays = ada.sidecar.node._transport.relays
+    await ada.call("peer.connect", peer=(await eve.call("node.ticket", include="relay"))["ticket"])
+    topic = await group(ada, "club", eve)
+    await eve.call("peer.connect", peer=ada.id)
+    await sleep(20)
+    assert FOREIGN in relays.urls
+    await remove(ada, topic, eve)
+    await sleep(6)
+    assert relays.urls == [RELAY_URL]
+    ada.move()
+    for _ in range(30):
+        await sleep(1)
+        assert relays.urls == [RELAY_URL]
+
+
+@in_town
 async def test_whoever_fetches_by_a_ticket_for_everybody_goes_direct(town):
     sent = watch(town)
     ada, eve = await laptops(town, 2)

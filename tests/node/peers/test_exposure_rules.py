@@ -52,6 +52,9 @@ class Node:
     def connections_to(self, peer):
         return [one for one in self.connections if one.peer == peer and not one.is_closed]
 
+    def leave_unneeded_relays(self):
+        """There is none."""
+
     def connect(self, address=PUBLIC):
         self.connections.append(connection := Connection(address, Node.now))
         return connection
