@@ -46,4 +46,5 @@ def test_the_judge_sees_all_that_a_member_gets_who_was_never_removed():
     assert ", sealed," in broken
     assert "gets a packet from the new address" in broken
     assert "learns the new address" in broken
+    assert "is called at his relay" in broken
     assert [one for one in WAYS if not counts[one]] == ["account.join", "account.unlock"], "he has no secret"

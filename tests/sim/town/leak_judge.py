@@ -14,7 +14,7 @@ from kukuri_sidecar.wire import keys
 from sim.town.expectations import Broken
 from sim.town.loop import RUNNING
 from sim.town.servers import Relay
-from sim.town.system import Socket
+from sim.town.system import OURS, Socket
 
 HIS_RELAY = "http://11.0.0.2/"
 SAMPLE_BYTES = 12  # of a ciphertext, by which it is recognised
@@ -28,6 +28,7 @@ class Judge:
         self._new_ips = {}  # Each has the name of its member.
         self._secrets = {}  # What the bytes are that he must not get.
         self._findings = {}  # When each was first made.
+        town.install(OURS)  # Or the first laptop would replace what is watched here.
         town.internet.count = FIRST_ROUTER
         self._watch_the_internet(patch)
         self._watch_his_packets(patch)

@@ -309,7 +309,7 @@ class LeakLife:
         await gather(*(one.tries("topic.respond") for one in outsiders))
         await sleep(self.rng.choice(AFTERWARDS_S))
         await gather(*(one.read() for one in outsiders))
-        for method in ("blob.get", *ENDINGS, "topic.join"):
+        for method in ("blob.get", *ENDINGS, "topic.join", "provider.respond"):
             await gather(*(one.tries(method) for one in outsiders))
         await sleep(AFTERWARDS_S[0])
         await gather(*(one.read() for one in outsiders))
