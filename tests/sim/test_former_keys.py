@@ -5,14 +5,11 @@ from asyncio import sleep
 import pytest
 
 from kits.account_kit import DIRECT, start_with_own_key
-from kukuri_sidecar.assembly.identity_rotation import rotate_identity
 from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.rooms.replication.handover import UNCONFIRMED
 from kukuri_sidecar.rooms.shared_state import replica
-from kukuri_sidecar.wire.keys import SecretKey
 from sim.family import count, guest, send
 from sim.timeline import Device
-from sim.town.laptop import SHUTDOWN_S, Sidecar
 from sim.town.town import in_town
 
 WRITES = {
@@ -49,15 +46,7 @@ async def restored(town, device, path=None, *, has_state=True):
 
 
 async def rotated(town, device):
-    """Do what the RPC server does for ``identity.rotate``."""
-    laptop = device.laptop
-    with laptop._running():
-        node = await rotate_identity(laptop.sidecar.node, SecretKey(town.rng.randbytes(32)), SHUTDOWN_S)
-    await laptop.kill()
-    laptop.sidecar = Sidecar(laptop)
-    laptop.sidecar.node, laptop.id = node, node.endpoint_id.hex()
-    with laptop._running():
-        await town.tasks.start(laptop.sidecar.run)
+    await device.laptop.rotate()
     await sleep(2)
 
 

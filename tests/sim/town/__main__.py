@@ -22,6 +22,7 @@ from sim.town import (
     knocks,
     lives,
     long_logs,
+    loss_lives,
     moderation_lives,
     quiet,
     stories,
@@ -29,7 +30,7 @@ from sim.town import (
 )
 from sim.town.system import OURS, released_program
 
-PARTS = ("stories", "quiet", "knocks", "lines", "logs", "lives", "files", "traffic")
+PARTS = ("stories", "quiet", "knocks", "lines", "logs", "lives", "files", "loss", "traffic")
 SEEDS_PER_LOG = 10  # A story with a long log costs as much as several others.
 
 
@@ -162,7 +163,7 @@ def main():
     add("--released", action="store_true", help="count the traffic of the last release instead")
     add("--workers", type=int, default=os.cpu_count(), metavar="N", help="default: one for each core")
     options = parser.parse_args()
-    if {*options.only} - {"logs", "lives", "files", "moderation"}:
+    if {*options.only} - {"logs", "lives", "files", "loss", "moderation"}:
         released_program()
     gc.freeze()
     gc.set_threshold(20_000)  # as in tests/conftest.py
@@ -185,6 +186,9 @@ def main():
         if "files" in options.only:
             some = seeds if options.only == ["files"] else seeds[::SEEDS_PER_LOG]
             results.append(report_lives(pool, file_lives.tell, "of files", some, options.v))
+        if "loss" in options.only:
+            some = seeds if options.only == ["loss"] else seeds[::SEEDS_PER_LOG]
+            results.append(report_lives(pool, loss_lives.tell, "of plain calls", some, options.v))
         if "moderation" in options.only:
             results.append(report_moderation(pool, seeds, options.v))
         if "traffic" in options.only:
