@@ -60,11 +60,11 @@ async def test_no_piece_leaves_under_a_secret_that_a_kill_would_lose(town, monke
     log, save = ada.laptop.sidecar.node.groups.open[bytes.fromhex(topic)].group.log, LogSaver.save
     epochs = {one.id for one in log.entries if isinstance(one.record.body, Epoch)}
 
-    def save_no_new_epoch(saver, now):
+    def save_no_new_epoch(saver, *args):
         if saver._log is not log or all(
             one.id in epochs for one in log.entries if isinstance(one.record.body, Epoch)
         ):
-            save(saver, now)
+            save(saver, *args)
 
     monkeypatch.setattr(LogSaver, "save", save_no_new_epoch)
     await ben.call("topic.leave", topic_id=topic, discard=True)
@@ -84,9 +84,9 @@ async def test_an_upload_goes_on_when_its_secret_is_saved_at_last(town, monkeypa
     log, appended = ada.laptop.sidecar.node.groups.open[bytes.fromhex(topic)].group.log, LogSaver._appended
     slow_until = get_running_loop().time() + (0 if is_full else PATIENCE_S + 15)
 
-    def append_slowly(saver, size, trouble):
+    def append_slowly(saver, *args):
         wait_s = slow_until - get_running_loop().time() if saver._log is log else 0
-        get_running_loop().call_later(wait_s, appended, saver, size, trouble)
+        get_running_loop().call_later(wait_s, appended, saver, *args)
 
     monkeypatch.setattr(LogSaver, "_appended", append_slowly)
     with full_disk(ada.laptop) if is_full else nullcontext():
