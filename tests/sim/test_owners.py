@@ -37,7 +37,10 @@ async def test_the_founder_hands_over_at_once_and_her_successor_runs_the_group(t
         await ada.call("topic.leave")
     await promote(ada, sue)
     left = await ada.call(method, **{"endpoint_id": ada.who} if method == "group.remove" else {})
-    assert (left["reasons"], [one for one in left["notes"] if one["code"].startswith("last")]) == ([], [])
+    assert (left["reasons"], [one for one in left.get("notes", ()) if one["code"].startswith("last")]) == (
+        [],
+        [],
+    )
     await sleep(10)
     assert await roles(ben) == {sue.who: "owner", ben.who: "member"}
     assert (await ben.call("group.members"))["away"] == []
