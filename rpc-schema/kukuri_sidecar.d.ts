@@ -144,8 +144,8 @@ export interface AccountLeaveResult {
   note: string | null;
   /** What the user should know, one item for each matter. */
   notes: Array<ResultNote>;
-  /** What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. */
-  reasons: Array<"files" | "keeper_files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
+  /** What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. `messages`: those that a group has when it gets a new or shorter expiry. */
+  reasons: Array<"files" | "keeper_files" | "last_admin" | "last_key" | "last_reader" | "messages" | "unsent">;
 }
 
 /** Params of `account.link`. */
@@ -1308,6 +1308,8 @@ export interface GroupMembersResult {
   away: Array<Person>;
   /** true: only admins can post, edit and write shared keys. */
   admins_only: boolean;
+  /** How long a message lives; null: for ever. */
+  expiry_hours: number | null;
   /** The former members whose messages are hidden. */
   hidden: Array<string>;
   /** For an admin: who asks to get in. */
@@ -1350,8 +1352,8 @@ export interface GroupRemoveResult {
   note: string | null;
   /** What the user should know, one item for each matter. */
   notes: Array<ResultNote>;
-  /** What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. */
-  reasons: Array<"files" | "keeper_files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
+  /** What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. `messages`: those that a group has when it gets a new or shorter expiry. */
+  reasons: Array<"files" | "keeper_files" | "last_admin" | "last_key" | "last_reader" | "messages" | "unsent">;
 }
 
 /** Params of `group.replaced`. */
@@ -1428,6 +1430,16 @@ export interface GroupSetAdminsOnlyParams {
   topic_id: string;
   /** false: every member may post again. */
   admins_only: boolean;
+}
+
+/** Params of `group.set_expiry`. */
+export interface GroupSetExpiryParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** How long a message lives, counted from its date; null: for ever. */
+  hours: number | null;
+  /** true: go on even if that loses something, instead of failing with `last_copy`. Default: false. */
+  discard?: boolean;
 }
 
 /** Params of `group.set_read_only`. */
@@ -3431,8 +3443,8 @@ export interface TopicLeaveParams {
 export interface TopicLeaveResult {
   /** `left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
-  /** What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. */
-  reasons: Array<"files" | "keeper_files" | "last_admin" | "last_key" | "last_reader" | "unsent">;
+  /** What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. `messages`: those that a group has when it gets a new or shorter expiry. */
+  reasons: Array<"files" | "keeper_files" | "last_admin" | "last_key" | "last_reader" | "messages" | "unsent">;
   /** A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key. */
   note?: string;
   /** The items of `note`, and absent with it. */
@@ -3999,7 +4011,7 @@ export interface ErrorDetails {
   duplicate_message: { message_id: string; [other: string]: unknown };
   access_mismatch: { access: string; [other: string]: unknown };
   unknown_message: { [other: string]: unknown };
-  last_copy: { reasons: Array<"unsent" | "files" | "last_reader" | "last_admin" | "last_key" | "keeper_files">; tickets?: Array<string>; [other: string]: unknown };
+  last_copy: { reasons: Array<"unsent" | "files" | "last_reader" | "last_admin" | "last_key" | "keeper_files" | "messages">; tickets?: Array<string>; [other: string]: unknown };
   move_incomplete: { topic_ids: Array<string>; [other: string]: unknown };
   member_absent: { reason: string; [other: string]: unknown };
   no_handler: { [other: string]: unknown };
@@ -4144,6 +4156,8 @@ export interface Methods {
   "group.set_read_only": { params: GroupSetReadOnlyParams; result: GroupChangeResult };
   /** Let only admins post, or everybody again. Only an admin can. */
   "group.set_admins_only": { params: GroupSetAdminsOnlyParams; result: GroupChangeResult };
+  /** Have each device and keeper erase every message and its files after `hours`. Only an admin can. */
+  "group.set_expiry": { params: GroupSetExpiryParams; result: GroupChangeResult };
   /** Show a hidden person's messages and personal keys again. The person stays removed. Only an admin can. */
   "group.unhide": { params: GroupUnhideParams; result: GroupChangeResult };
   /** Let in somebody of `join_requests`, who need not be online. Only an admin can. */

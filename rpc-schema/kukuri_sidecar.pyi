@@ -151,8 +151,8 @@ class AccountLeaveResult(TypedDict, total=False):
     """Names the groups whose person's key is not stored here, and the links that end."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
-    reasons: Required[list[Literal["files", "keeper_files", "last_admin", "last_key", "last_reader", "unsent"]]]
-    """What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed."""
+    reasons: Required[list[Literal["files", "keeper_files", "last_admin", "last_key", "last_reader", "messages", "unsent"]]]
+    """What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. `messages`: those that a group has when it gets a new or shorter expiry."""
 
 class AccountLinkParams(TypedDict, total=False):
     """Params of `account.link`."""
@@ -1212,6 +1212,8 @@ class GroupMembersResult(TypedDict, total=False):
     """Those who have no device here, but can return by their key until `group.remove`. The owner, and a person whose last device was removed, are in `people` too."""
     admins_only: Required[bool]
     """true: only admins can post, edit and write shared keys."""
+    expiry_hours: Required[int | None]
+    """How long a message lives; null: for ever."""
     hidden: Required[list[str]]
     """The former members whose messages are hidden."""
     join_requests: Required[list[JoinRequest]]
@@ -1251,8 +1253,8 @@ class GroupRemoveResult(TypedDict, total=False):
     """The messages of `notes` in one text; null: there are none."""
     notes: Required[list[ResultNote]]
     """What the user should know, one item for each matter."""
-    reasons: Required[list[Literal["files", "keeper_files", "last_admin", "last_key", "last_reader", "unsent"]]]
-    """What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed."""
+    reasons: Required[list[Literal["files", "keeper_files", "last_admin", "last_key", "last_reader", "messages", "unsent"]]]
+    """What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. `messages`: those that a group has when it gets a new or shorter expiry."""
 
 class GroupReplacedParams(TypedDict, total=False):
     """Params of `group.replaced`."""
@@ -1322,6 +1324,15 @@ class GroupSetAdminsOnlyParams(TypedDict, total=False):
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     admins_only: Required[bool]
     """false: every member may post again."""
+
+class GroupSetExpiryParams(TypedDict, total=False):
+    """Params of `group.set_expiry`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    hours: Required[int | None]
+    """How long a message lives, counted from its date; null: for ever."""
+    discard: bool
+    """true: go on even if that loses something, instead of failing with `last_copy`."""
 
 class GroupSetReadOnlyParams(TypedDict, total=False):
     """Params of `group.set_read_only`."""
@@ -3183,8 +3194,8 @@ class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
     """`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run."""
-    reasons: Required[list[Literal["files", "keeper_files", "last_admin", "last_key", "last_reader", "unsent"]]]
-    """What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed."""
+    reasons: Required[list[Literal["files", "keeper_files", "last_admin", "last_key", "last_reader", "messages", "unsent"]]]
+    """What the call loses; unless it is empty, the call needs `discard`. `unsent`: writes of this device, or of devices that have left, that nobody else holds. `files`: own files or spare copies for which no other holder is confirmed. `last_reader`: a group's content, as no other device can read it. `last_admin`: the group's last admin or its owner's key, while others stay. `last_key`: the key or private messages of this device's person, who stays. `keeper_files`: files that only the keeper holds which is being removed. `messages`: those that a group has when it gets a new or shorter expiry."""
     note: str
     """A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key."""
     notes: list[ResultNote]
@@ -3937,6 +3948,11 @@ class Call(Protocol):
         """Let only admins post, or everybody again. Only an admin can."""
     @overload
     def __call__(
+        self, method: Literal["group.set_expiry"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetExpiryParams]
+    ) -> GroupChangeResult:
+        """Have each device and keeper erase every message and its files after `hours`. Only an admin can."""
+    @overload
+    def __call__(
         self, method: Literal["group.unhide"], /, *, timeout_s: float = ..., **params: Unpack[GroupUnhideParams]
     ) -> GroupChangeResult:
         """Show a hidden person's messages and personal keys again. The person stays removed. Only an admin can."""
@@ -4442,6 +4458,11 @@ class AsyncCall(Protocol):
         self, method: Literal["group.set_admins_only"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetAdminsOnlyParams]
     ) -> GroupChangeResult:
         """Let only admins post, or everybody again. Only an admin can."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.set_expiry"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetExpiryParams]
+    ) -> GroupChangeResult:
+        """Have each device and keeper erase every message and its files after `hours`. Only an admin can."""
     @overload
     async def __call__(
         self, method: Literal["group.unhide"], /, *, timeout_s: float = ..., **params: Unpack[GroupUnhideParams]

@@ -9,7 +9,7 @@ from kukuri_sidecar.proto.pins import Cause, Doubt, Facts, PinKind, Step, decide
 
 KEEP, WAIT, TRASH, RESTORE, DELETE = Step
 KINDS = ADDED, FETCHED, MIRRORED, KEPT, SPARE = tuple(PinKind)
-US, AUTHOR, ADMIN, REPLACED, EXPIRED, LEFT, OUT_OF_SPACE = Cause
+US, AUTHOR, ADMIN, REPLACED, EXPIRED, LAPSED, LEFT, OUT_OF_SPACE = Cause
 POLICIES = (None, False, True, "expired")
 NONE = Doubt.NONE
 
@@ -20,6 +20,7 @@ STEPS = {
     ADMIN: ((TRASH, KEEP, TRASH, TRASH), (TRASH, KEEP, DELETE, DELETE), TRASH, TRASH, TRASH),
     REPLACED: (KEEP, KEEP, TRASH, TRASH, TRASH),
     EXPIRED: (*[(KEEP, KEEP, KEEP, TRASH)] * 3, KEEP, TRASH),
+    LAPSED: (DELETE,) * 5,
     None: (KEEP,) * 5,
 }
 
@@ -58,6 +59,7 @@ def trashed(kind=FETCHED, cause=ADMIN, **facts):
         "an expired message also named it": (Facts(ADDED, US, True), True, NONE, KEEP),
         "the same, on request": (Facts(ADDED, US, True), "expired", NONE, DELETE),
         "the same, of a spare copy": (Facts(SPARE, AUTHOR, True), None, NONE, DELETE),
+        "the same, when the group's period ends it": (Facts(ADDED, LAPSED, True), False, NONE, DELETE),
         "a part has no trash": (Facts(SPARE, REPLACED, is_partial=True), None, NONE, DELETE),
         "a part of a named file": (Facts(SPARE, None, is_partial=True), None, NONE, KEEP),
         "in the trash": (trashed(), None, NONE, KEEP),

@@ -124,6 +124,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("group.confirm", {"topic_id": GROUP, "endpoint_id": PEER}),
     ("group.set_read_only", {"topic_id": GROUP, "endpoint_id": PEER, "read_only": True}),
     ("group.set_admins_only", {"topic_id": GROUP, "admins_only": False}),
+    ("group.set_expiry", {"topic_id": GROUP, "hours": None}),
     ("group.unhide", {"topic_id": GROUP, "endpoint_id": PEER}),
     ("group.approve", {"topic_id": GROUP, "endpoint_id": PEER}),
     ("group.decline", {"topic_id": GROUP, "endpoint_id": PEER}),

@@ -86,6 +86,7 @@ OPTIONAL = {
     "used_by": ["approval", "made_at_ms", "seen_at_ms", "withdrawal_unheard", "used_late_by"],
     "is_last_admin": [
         "admins_only",
+        "expiry_hours",
         "hidden",
         "join_requests",
         "join_requests_full",

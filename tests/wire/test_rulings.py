@@ -21,6 +21,7 @@ from kukuri_sidecar.wire.rulings import (
     AdminsOnly,
     Decline,
     Door,
+    Expiry,
     Hide,
     ReadOnly,
     as_share,
@@ -36,6 +37,7 @@ ITEMS = {
     "9202c3": Hide(True),
     "9303c3c4020102": Door(True, b"\1\2"),
     "920490": Decline(),
+    "9405c31807": Expiry(True, 24, 7),
     "920491c420" + "07" * 32: Decline((b"\7" * 32,)),
 }
 

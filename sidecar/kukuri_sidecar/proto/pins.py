@@ -4,7 +4,8 @@
 - While anything in its room names a file, only a leave, the host or an eviction removes its pin.
 - The host's pin of a file that the room has never named stays.
 - While there is any ``Doubt``, a pin is neither deleted nor put into the trash.
-- Only a retraction deletes a whole file at once, and one that this device has added only if it is ours.
+- Only a retraction or a group's period deletes a whole file at once. A retraction deletes one that this
+  device has added only if it is ours.
 - A pin comes back from the trash when its reason for being there has gone.
 """
 
@@ -38,7 +39,8 @@ class Cause(Enum):
     RETRACTED_BY_AUTHOR = auto()  # Another person has.
     RETRACTED_BY_ADMIN = auto()  # That can be undone.
     REPLACED = auto()
-    EXPIRED = auto()
+    EXPIRED = auto()  # The limits of this node's history have dropped the message.
+    LAPSED = auto()  # A group's period has ended it, which holds whatever the room's ``free_files``.
     LEFT = auto()
     OUT_OF_SPACE = auto()  # The file is still named.
 
@@ -101,6 +103,7 @@ _FATES: Mapping[Cause, tuple[Fate, ...]] = {  # with ``free_files: true``
     Cause.RETRACTED_BY_ADMIN:  (_TRASH,  _DELETE, _TRASH,  _TRASH,  _TRASH),
     Cause.REPLACED:            (_YIELD,  _YIELD,  _TRASH,  _TRASH,  _TRASH),
     Cause.EXPIRED:             (_STAY,   _STAY,   _YIELD,  _YIELD,  _TRASH),
+    Cause.LAPSED:              (_DELETE, _DELETE, _DELETE, _DELETE, _DELETE),
     Cause.LEFT:                (_STAY,   _STAY,   _DELETE, _DELETE, _DELETE),
     Cause.OUT_OF_SPACE:        (_STAY,   _STAY,   _DELETE, _DELETE, _STAY),
 }
@@ -114,7 +117,7 @@ def fate_of(pin: Facts, policy: Policy = None) -> Fate:
     fate = _FATES[pin.cause][_KINDS.index(pin.kind)]
     if policy == "expired" and pin.cause is Cause.EXPIRED and pin.kind is not PinKind.KEPT:
         return Fate.TRASH
-    if pin.kind not in PinKind.HOSTS:
+    if pin.kind not in PinKind.HOSTS or pin.cause is Cause.LAPSED:
         return fate
     if pin.has_expired_message and policy != "expired":
         return Fate.STAY

@@ -28,6 +28,7 @@ LOSSES = {
     "last_admin": "the group would lose its last admin or its owner's key (the owner can /export that first)",
     "last_key": "only this device has your key, or can read some of your private messages (/export the key)",
     "keeper_files": "only it holds some files of people who have gone (fetch them in an app first)",
+    "messages": "the messages that the group has would expire too",
 }
 LEAST_ID_CHARS = 6  # Ours: a shorter word of hex digits, such as "ada", is more likely a name.
 WAIT_MS = 500  # On Windows, Ctrl-C is noticed only between calls.

@@ -191,6 +191,10 @@ TEXTS = {  # code: (message, remedy)
         "This device has just rejected a message, with the reason `{reason}`.",
         "Use the same `mode` and `max_message_bytes` on every device, and set their clocks.",
     ),
+    "not_erasing": (
+        "The group's messages expire, but these devices or keepers run an older version, and erase nothing.",
+        "Update the app or the keeper there. Each then erases one period later.",
+    ),
     "version_differs": (
         "A member runs version {theirs} of the sidecar, and this device runs {ours}.",
         "They work together, but update the older one if data is missing.",

@@ -139,6 +139,8 @@ def _not_saving(node: NodeView, copy: LocalCopy) -> list[EndpointId]:
 
 def version_findings(topic: Topic) -> Iterator[Finding]:
     """Yield the neighbours whose version is supported, and differs in more than the last number."""
+    if (membership := group_of(topic)) and topic.access.expiry and (older := membership.versions.older()):
+        yield finding("not_erasing", older)
     for peer, shown in topic.part(Comparison).theirs.items():
         if shown.version >= OLDEST_VERSION and shown.version[:2] != VERSION[:2]:
             yield finding("version_differs", [peer], theirs=dotted(shown.version), ours=__version__)

@@ -16,6 +16,7 @@ COVERED = b"covered/"  # The arrival number up to which a read mark covers every
 DATES = b"dates/"  # The supplement of a read mark, with a date for each device.
 HIDDEN = b"hidden/"  # A person whom an admin has hidden or shown, and whether the rows have followed that.
 DECLINED = b"declined/"  # A refused author of whom a public history lacks entries, or is erasing them.
+EXPIRY = b"expiry"  # A group's periods, and when each has reached this node.
 REFUSED = b"refused"  # When an entry was last dropped. Writing this shows whether the disk still fails.
 SENT = b"sent"  # The arrival number up to which other devices hold all entries of ours.
 HOLDERS = b"holders"  # The members that have shown the latest of those.

@@ -19,6 +19,7 @@ from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.rooms.groups.service import Groups
 from kukuri_sidecar.rooms.groups.unjoined import Unjoined, read_unjoined
 from kukuri_sidecar.rooms.history import files, ledger
+from kukuri_sidecar.rooms.history.expiring import SavedExpiry
 from kukuri_sidecar.rooms.history.store import HistoryStore
 from kukuri_sidecar.rooms.replication import orphans
 from kukuri_sidecar.rooms.replication.holders import Holders
@@ -87,8 +88,9 @@ async def read_stored(groups: Groups, profile: Profile, trace: Trace, keys: Topi
     stores = Stores(access, 0, 0, b"")
     async with stored_history(groups, profile, trace) as history:
         if history is not None:
+            history.expired = SavedExpiry(history) if access.expiry else None
             await look(history, partial(history.written_by, devices), history.rows_by)
-            stores = stores._replace(last_message=history.last, floor=history.floor(Kind.MESSAGE))
+            stores = stores._replace(last_message=history.last, floor=history.limits_floor(Kind.MESSAGE))
     if _exists(profile, state_file):
         state = StateStore(Database(writer, state_file, merge.SCHEMA), access, context.wall_ms, Layouts())
         try:

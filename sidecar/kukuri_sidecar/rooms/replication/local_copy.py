@@ -69,6 +69,10 @@ class LocalCopy(ABC):
         """Return those of ``proofs`` that have an entry which may be nowhere else."""
         return [one for one in self.proofs if await one.exists()]
 
+    async def hides_unsent(self) -> bool:
+        """Return whether an entry of ours has expired unsent, and is not erased yet."""
+        return False
+
     def take_proof(self, peer: EndpointId, message: HistoryMessage) -> bool:
         """Return whether a frame belongs to a proof or a leave, and so not to the exchange."""
         if self.topic.keys and asks_as_leaver(message) and peer in self.exchange.partners:

@@ -127,7 +127,7 @@ class CopyPart(Part):
         await copy.settle()
         copy.orphans.access_changed()
         if await hand_over(self.topic, copy.exchange, copy.wake, Spared()):
-            return copy.is_whole
+            return not await copy.hides_unsent() and copy.is_whole
         if await copy.lacking():
             return False
         if not self._can_compare(copy):

@@ -118,6 +118,11 @@ class Unsent:
         elif peer in self._holders.ids:
             self._doubt_holders()
 
+    @property
+    def sent(self) -> int:
+        """The arrival number up to which our entries are known to be elsewhere."""
+        return self._sent
+
     def has_passed(self, arrival: int) -> bool:
         """Return whether our entry with this arrival number is known to be elsewhere."""
         return arrival <= self._sent
@@ -287,7 +292,11 @@ class Unsent:
 
         def begin() -> Handover:
             number = self.ASKER.first_number(self._context.rng)
-            return Handover(exchange.store, kinds, lambda row: row.position in positions, number, bounds)
+            # What a group's period only hides still counts, as our clock may be wrong.
+            start = b"" if self._copy.topic.access.has_expiries else None
+            return Handover(
+                exchange.store, kinds, lambda row: row.position in positions, number, bounds, start
+            )
 
         while self._sent < until:
             now, peers = anyio.current_time(), exchange.holders()

@@ -49,6 +49,8 @@ def facts_of(pin: Pin, ending: Ending | None, is_overdue: bool | None) -> Facts:
     is_hosts = pin.kind in PinKind.HOSTS
     if ending is None or (ending.retracted is None and pin.kind is not PinKind.SPARE):
         return facts
+    if ending.has_lapsed:
+        return facts._replace(cause=Cause.LAPSED)
     retracted = ending.retracted or Retracted.NO
     if is_hosts and is_overdue is not None and not (retracted or ending.has_expired):
         retracted = Retracted.BY_UNKNOWN  # Releases up to 0.11.0 forgot the cause in the trash.

@@ -106,6 +106,8 @@ class GarbageCollector:
             return inf
         agenda, now = self._agenda(room), anyio.current_time()
         is_all = now >= agenda.all_at
+        if await room.lapse(is_due=is_all):
+            self._following.announce(room, set())
         due_at = await self._note_expiry(room, agenda, is_all=is_all) if room.has_mentions else inf
         is_retry = bool(agenda.waiting) and now >= agenda.retry_at and not room.doubts()
         names, agenda.fresh = [*agenda.fresh, *(agenda.waiting if is_retry else ())], {}

@@ -24,7 +24,7 @@ from kukuri_sidecar.rooms.room_files.trash import Grace
 from kukuri_sidecar.rooms.shared_state import files as state_files
 from kukuri_sidecar.rooms.shared_state.merge import Merged
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket
-from kukuri_sidecar.wire.history import TIME_BYTES
+from kukuri_sidecar.wire.history import TIME_BYTES, position_at
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId
 from kukuri_sidecar.wire.reconcile import Kind
 from kukuri_sidecar.wire.room_files import ENTRY, MESSAGE, tickets_in
@@ -44,6 +44,9 @@ class Listing(Protocol):
 
     async def note(self, news: list[Found], cursors: Cursors) -> None:
         """Save references together with the cursors."""
+
+    async def lapse(self, below: bytes, is_erased: Callable[[bytes], bool]) -> None:
+        """Give up the files of the messages before a position whose anchors count as erased."""
 
     def trash_changed(self) -> None:
         """Handle files that have gone into the trash or out of it."""
@@ -71,15 +74,17 @@ class References(Scanner):
         self._listed: Cursors | None = None
         self._has_resumed = False
         self._expiry_after, self._unchecked = MESSAGE, 0
+        self._erasures = -1  # of the history, when ``lapse`` last followed it
 
     def keep_mentions(self) -> None:
         """Save all references from now on, and the earlier ones too."""
-        self.has_mentions = True
+        self.has_mentions, self._erasures = True, -1
         self.attach()
 
     def list_for(self, listing: Listing | None) -> None:
         """Go on from where a listing has come."""
         self.listing, self._listed, self._unlisted = listing, None, []
+        self._erasures = -1
 
     def attach(self) -> None:
         """Follow the topic's copies. They tell of what may be gone again before we read it."""
@@ -130,7 +135,7 @@ class References(Scanner):
         if self.history is None:
             return True
         store = self.history.store
-        is_gone = position < store.floor(Kind.MESSAGE) or store.kind_of(position[TIME_BYTES:]) is None
+        is_gone = position < store.limits_floor(Kind.MESSAGE) or store.kind_of(position[TIME_BYTES:]) is None
         return is_gone and self.history.is_whole
 
     def is_read(self) -> bool:
@@ -224,9 +229,35 @@ class References(Scanner):
     async def expire(self, *, only_old: bool) -> None:
         """Note the messages that the history has dropped. With ``only_old``, those below its floor."""
         self._expiry_after = MESSAGE
-        below = self.history.store.floor(Kind.MESSAGE) if self.history and only_old else None
+        below = self.history.store.limits_floor(Kind.MESSAGE) if self.history and only_old else None
         while await self._expire_some(below):
             pass
+
+    async def lapse(self, *, is_due: bool) -> bool:
+        """End the references of the messages that a group's period has erased; return False if idle."""
+        history = self.history
+        if not (history and (expiring := history.expiring) and expiring.erased_ms > 0):
+            return False
+        erasures, below = expiring.erasures, position_at(expiring.erased_ms)
+        if erasures == self._erasures and not is_due:
+            return False
+        if self.has_work or not history.is_whole:  # What is saved later would name the files again.
+            self._erasures = -1
+            return False
+
+        def is_erased(anchor: bytes) -> bool:
+            return anchor[:1] == MESSAGE and history.store.kind_of(anchor[1:]) is None and history.is_whole
+
+        mentions, after = self.mentions, MESSAGE
+        while self.has_mentions and (
+            anchors := await mentions.run(mentions.anchors_before, after, below, STEP_ROWS)
+        ):
+            after = anchors[-1]
+            await mentions.run(mentions.lapse, list(filter(is_erased, anchors)))
+        if self.listing:
+            await self.listing.lapse(below, is_erased)
+        self._erasures = erasures
+        return True
 
     async def revertible(self) -> set[BlobHash]:
         """Return the files of the values that ``group.revert`` can write back."""
@@ -250,7 +281,7 @@ class References(Scanner):
             anchor
             for anchor, position in rows
             if store.kind_of(anchor[1:]) is None
-            and (position < store.floor(Kind.MESSAGE) or not store.is_new(Kind.MESSAGE, position))
+            and (position < store.limits_floor(Kind.MESSAGE) or not store.is_new(Kind.MESSAGE, position))
         ]
         if gone and self.is_sound:
             await self.mentions.run(self.mentions.expire, gone)

@@ -27,7 +27,7 @@ from kukuri_sidecar.rooms.history.ledger import Ledger, Totals
 from kukuri_sidecar.rooms.history.public.ledger import PublicLedger, Terms
 from kukuri_sidecar.rooms.history.public.retention import PublicRetention
 from kukuri_sidecar.rooms.history.retention import Retention
-from kukuri_sidecar.rooms.history.store import Begin, Chore, HistoryStore
+from kukuri_sidecar.rooms.history.store import Begin, HistoryStore
 from kukuri_sidecar.rooms.replication import sums
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.history import TIME_BYTES, time_of
@@ -78,10 +78,12 @@ class PublicStore(HistoryStore):
 
     # --- what is wanted ------------------------------------------------------------------------------------
 
-    def floor(self, kind: int) -> bytes:
+    def limits_floor(self, kind: int) -> bytes:
         """The topic's floor does not apply to favoured authors, so ``wanted`` has to see what is below it."""
         return (
-            b"\0" * TIME_BYTES if self.rules.favoured and self.limits.forever_bytes else super().floor(kind)
+            b"\0" * TIME_BYTES
+            if self.rules.favoured and self.limits.forever_bytes
+            else super().limits_floor(kind)
         )
 
     def is_new(self, kind: int, position: bytes) -> bool:
@@ -100,7 +102,7 @@ class PublicStore(HistoryStore):
         return True
 
     def _are_above_floors(self, positions: Sequence[bytes]) -> list[bool]:
-        floor, rules = super().floor(Kind.MESSAGE), self.rules
+        floor, rules = super().limits_floor(Kind.MESSAGE), self.rules
         above = [one > floor for one in positions]
         if self.limits.forever_bytes and not all(above):
             spared = (one[_AUTHOR] in rules.favoured or one[_AUTHOR] in rules.own for one in positions)
@@ -178,10 +180,6 @@ class PublicStore(HistoryStore):
             ledger.totals.last = max(ledger.totals.last, arrival)
 
         self.add_chore(chore)
-
-    def awaits(self, chore: Chore) -> bool:
-        """Return whether a chore is not committed yet."""
-        return chore in self._chores
 
     def _beginning(self, limits: HistoryLimits, wall_ms: int) -> Begin:
         terms = Terms(limits, wall_ms, self.rules.favoured, self.rules.own, self._salvaged)

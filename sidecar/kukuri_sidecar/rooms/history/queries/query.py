@@ -16,6 +16,7 @@ from kukuri_sidecar.rooms.history.queries.index_lookup import Lookup
 from kukuri_sidecar.rooms.history.queries.matching import Filter
 from kukuri_sidecar.rooms.history.queries.orphans import Orphans, edited_id
 from kukuri_sidecar.rooms.history.queries.read_marks import ReadMarks
+from kukuri_sidecar.rooms.history.queries.targets import Targets, target_of
 from kukuri_sidecar.rooms.history.steps import Steps
 from kukuri_sidecar.rooms.history.store import Sieve
 from kukuri_sidecar.rooms.history.topic_history import TopicHistory
@@ -168,6 +169,8 @@ class Query:
         self._opened += hits
         rows.clear()
         if not self._wanted.folded:
+            if self._history.expiring:
+                hits = yield from self._with_targets(hits)
             return (yield from self._without_orphans(hits))
         if not (self._wanted.search and hits):
             return hits
@@ -186,6 +189,15 @@ class Query:
                     self._opened.append(hit)
                 self._require_whole()
         return [hit.found for hit in hits if hit.found]
+
+    def _with_targets(self, hits: list[Hit]) -> Steps[list[Hit]]:
+        if not any(target_of(self._history, one.content) for one in self.opened(hits)):
+            return hits
+        targets = self._history.part(Targets)
+        while targets.read_on():
+            yield from self._pause(0)
+        self.opened(hits)
+        return [one for one in hits if one.found and not targets.lacks(one.found.content)]
 
     def _without_orphans(self, hits: list[Hit]) -> Steps[list[Hit]]:
         if not any(edited_id(one.content) for one in self.opened(hits)):

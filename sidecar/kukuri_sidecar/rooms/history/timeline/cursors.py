@@ -26,6 +26,7 @@ from kukuri_sidecar.rooms.history.queries.matching import Filter
 from kukuri_sidecar.rooms.history.queries.orphans import Orphans
 from kukuri_sidecar.rooms.history.queries.query import Query, beside
 from kukuri_sidecar.rooms.history.queries.read_marks import ReadMarks
+from kukuri_sidecar.rooms.history.queries.targets import Targets
 from kukuri_sidecar.rooms.history.timeline.position import Position
 from kukuri_sidecar.rooms.history.topic_history import TopicHistory, Watcher
 from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope, parse_envelope
@@ -147,11 +148,13 @@ class TopicCursors(Watcher):
         if read := self._read(row):
             self._queue(row.arrival, *read, row.flags)
 
-    def erased(self, envelope: Envelope, name: bytes) -> None:
-        """Pass a refused author's message on as a retraction, which is not stored."""
-        event = self._event(Heard(name, b"", envelope, False), "retraction", Content(b""), is_stored=False)
+    def erased(self, envelope: Envelope, name: bytes, *, is_private: bool = False) -> None:
+        """Pass a message that is being deleted on as a retraction, which is not stored."""
+        heard = Heard(name, b"", envelope, envelope.author == self._context.secret.endpoint_id)
+        event = self._event(heard, "retraction", Content(b""), is_stored=False)
         for cursor in self.cursors.values():
-            self._emit(cursor, event)
+            if cursor.wanted.with_person or not is_private:
+                self._emit(cursor, event)
 
     def has_room(self) -> bool:
         """Return whether all readers keep up."""
@@ -468,6 +471,9 @@ class TopicCursors(Watcher):
         if not (wanted.selects if wanted.folded else wanted.matches)(content):
             return False
         if not wanted.folded and self._history and self._history.part(Orphans).has(content):
+            return False
+        expires = self._history if self._history and self._history.expiring else None
+        if not wanted.folded and expires and expires.part(Targets).lacks(content, may_wait=True):
             return False
         return (
             wanted.unread is None
