@@ -149,6 +149,13 @@ export class Group {
     return this.#change("group.set_admins_only", { admins_only: adminsOnly });
   }
 
+  async setExpiry(hours, options = {}) {
+    checkOptions("setExpiry", options, ["discard"]);
+    // JSON would turn NaN and Infinity into null, which lifts the period.
+    if (hours !== null && !Number.isFinite(hours)) throw new TypeError("setExpiry needs a number of hours, or null to keep messages for ever");
+    return await this.#change("group.set_expiry", { hours, discard: options.discard });
+  }
+
   approve(id) {
     return this.#change("group.approve", { endpoint_id: id });
   }

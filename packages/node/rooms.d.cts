@@ -648,6 +648,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   readonly otherDeviceAsks: boolean;
   /** Only admins can post, edit and write shared keys. */
   readonly adminsOnly: boolean;
+  /** How long a group's messages live, or null if they stay. */
+  readonly expiryHours: number | null;
   /** The ruling that keeps this device from posting, or null. */
   readonly ruling: "read_only" | "admins_only" | null;
   /** The former members whose messages and personal keys are hidden. */
@@ -768,6 +770,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   setReadOnly(id: string, readOnly?: boolean): Promise<Notes>;
   /** Lets only admins post, or with `false` everybody again. An old or modified app can still post. */
   setAdminsOnly(adminsOnly?: boolean): Promise<Notes>;
+  /** Has every device and keeper erase each message after 24 to 87,600 hours, or with null never. A new or shorter period needs `discard` unless the group is empty. */
+  setExpiry(hours: number | null, options?: { discard?: boolean }): Promise<Notes>;
   /** Lets in one of `joinRequests`, who need not be online. */
   approve(id: string): Promise<Notes>;
   /** Turns down one of `joinRequests`, or a list of them. Those devices can ask again once the link is replaced. */

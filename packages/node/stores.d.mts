@@ -60,7 +60,7 @@ export interface RoomsActions<Data = any, Value = any, DataIn = any, ValueIn = a
 }
 
 /** `mine` is that of the room's `state`. */
-export type RoomInfo = Pick<Room, "name" | "standing" | "person" | "role" | "inDoubt" | "away" | "awaitsApproval" | "requestState" | "otherDeviceAsks" | "adminsOnly" | "ruling" | "hidden"> & { mine: string };
+export type RoomInfo = Pick<Room, "name" | "standing" | "person" | "role" | "inDoubt" | "away" | "awaitsApproval" | "requestState" | "otherDeviceAsks" | "adminsOnly" | "expiryHours" | "ruling" | "hidden"> & { mine: string };
 export type SyncInfo = Pick<Synced, "state" | "complete" | "older" | "unsent" | "unsentFiles"> & { partial: boolean; progress: { fetched: number; expected: number } | null };
 export type FileProgress = { progress: { bytes: number; size: number } | null };
 export type AccountActions = Omit<Account, "get" | "settings">;

@@ -30,6 +30,7 @@ FORKED = {
     "early",
     "electron_guide",
     "endings",
+    "expiry",
     "feed",
     "files",
     "first_catch_up",
@@ -66,7 +67,7 @@ FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("changes", "early", "first_catch_up", "moderation", "packaged", "previews", "realms", "tables_edits"),
     *("endings", "open_options", "reading", "refusing", "safe_defaults", "signals"),
-    *("page_secrets", "secrets"),
+    *("expiry", "page_secrets", "secrets"),
 }
 SUFFIX = ".test.mjs"
 

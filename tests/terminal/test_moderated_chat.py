@@ -100,3 +100,14 @@ def test_a_member_is_approved_restricted_hidden_and_shown_again(tmp_path):
     again = run(*as_ann).stdout
     assert f"the messages of {person} are hidden" in again
     assert "buy now" not in again
+
+
+def test_an_admin_lets_messages_expire(tmp_path):
+    with terminal("chat", "club", "--group", "--data-dir", str(tmp_path / "ann")) as ann:
+        ann.until("Ctrl-D ends")
+        ask(ann, "/expiry 48", "messages expire after 48 hours")
+        ask(ann, "hello\n/expiry 24", "/expiry 24 discard insists")
+        ask(ann, "/expiry 24 discard", "messages expire after 24 hours")
+        assert "no longer" not in ann.seen
+        ask(ann, "/expiry soon", "For admins")
+        ask(ann, "/expiry off", "messages no longer expire")

@@ -104,6 +104,14 @@ export const SETS = {
       "group.withdraw"
     ]
   },
+  "expiry": {
+    "commands": [
+      "call"
+    ],
+    "methods": [
+      "group.set_expiry"
+    ]
+  },
   "account": {
     "commands": [
       "call"

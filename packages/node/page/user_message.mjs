@@ -60,6 +60,7 @@ const BY_REASON = {
   last_admin: "Nobody else could take your place in running this group.",
   last_key: "Only this device has your key to this group, or can read some of your private messages. Your other devices would be left without them.",
   keeper_files: "Only this keeper has some files of people who have gone. Download them first, or they would be lost.",
+  messages: "The messages that this group already has would be deleted too.",
 };
 const LAST_COPY = "This device holds something that exists nowhere else, and would be lost.";
 /** The params that users type or paste. @type {Record<string, string>} */
@@ -79,6 +80,7 @@ export function userMessage(error) {
   if (kind === "closed" && details?.disconnected) return "The app is not connected. Try again once it is.";
   if (kind === "not_permitted" && (details?.locked || details?.needs === "recovery")) return "This needs the secret of your account.";
   if (kind === "not_permitted" && details?.needs === "person_key") return "Do this on the device on which you created or joined the group.";
+  if (kind === "not_permitted" && details?.needs === "clock") return "The clock of this device is wrong. Set its date and time, and try again.";
   if (kind === "not_permitted" && BY_RULING[details?.ruling]) return BY_RULING[details.ruling];
   if (kind === "last_copy") return [...new Set(Array.from(details?.reasons ?? [], (reason) => BY_REASON[reason] ?? LAST_COPY))].join(" ") || LAST_COPY;
   if (kind === "invalid_params" && details?.path === "password" && details.topic_id) return "This is not the password that you have used for this room. Check it and the room's name for a typing mistake.";

@@ -553,6 +553,14 @@ class Room(RoomBase):
         """Let only admins post, or everybody again. An old or modified app can still post."""
         return self._node._run(self._state.group.moderate("group.set_admins_only", admins_only=admins_only))
 
+    def set_expiry(self, hours: int | None, *, discard: bool = False) -> Noted | None:
+        """Have every device and keeper erase each message after 24 to 87,600 hours, or with None never.
+
+        A new or shorter period needs ``discard`` unless the group is empty. The warning names who does not
+        erase yet.
+        """
+        return self._node._run(self._state.group.set_expiry(hours, discard))
+
     def approve(self, device_id: str) -> Noted | None:
         """Let one of ``join_requests`` in. Return a warning in English, or None."""
         return self._node._run(self._state.group.moderate("group.approve", endpoint_id=device_id))

@@ -143,6 +143,8 @@ class Chat:
 
     def show_retraction(self, message: Json) -> None:
         """Say which line was taken back, without repeating it."""
+        if self.group and self.group.moderation.expiry_hours and message.get("is_erased"):
+            return  # It has expired, and nobody has taken it back.
         if self.group and self.group.moderation.hides(message["person"]):
             return  # One remark stands for all the person's lines.
         by = "" if self.group else " by its author"  # In a group, an admin can do it too.

@@ -207,7 +207,7 @@ class ChatHistory:
                 self._gone.add(message_id, None)
                 self._missed.pop(message_id, None)
                 if (message := self._printed.pop(message_id, None)) and not event["own"]:
-                    self._screen.show_retraction(message)
+                    self._screen.show_retraction(message | {"is_erased": not event["stored"]})
             elif message_id in self._printed:
                 return  # It arrived after the join, and a page has shown it.
             elif event["late"]:

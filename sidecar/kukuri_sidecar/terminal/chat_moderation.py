@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -15,10 +16,12 @@ HELP = (
     "For admins: /invite approval prints an invitation by which anybody can ask, /withdraw approval ends it. "
     "/requests lists who asks, /approve ID and /decline ID or all decide. /hide WHO removes a person and "
     "hides their messages, /unhide ID shows them again. /read-only WHO and /writable WHO forbid and allow "
-    "writing, /admins-only on or off lets only admins post."
+    "writing, /admins-only on or off lets only admins post. /expiry HOURS or off has messages erased after "
+    "that time; add discard to include those that the group has."
 )
 _COMMANDS = (
     "/admins-only",
+    "/expiry",
     "/withdraw",
     "/requests",
     "/approve",
@@ -36,11 +39,12 @@ _OWN_REQUEST = {
 # Key: a kind of state. Value: the lines for its beginning and its end.
 _STATES = {
     "admins_only": ("only admins can post", "every member can post again"),
+    "expiry": ("messages expire after {hours} hours", "messages no longer expire"),
     "read_only": ("{who} is read-only", "{who} can write again"),
     "hidden": ("the messages of {who} are hidden", "the messages of {who} are shown again"),
     "full": ("the list of requests is full; /decline all empties it", "the list of requests has room again"),
 }
-_State = tuple[str, str]  # its kind, and the person or ""
+_State = tuple[str, str]  # its kind, and the person, the hours or ""
 
 
 def is_misspelt(word: str) -> bool:
@@ -60,6 +64,7 @@ class ChatModeration:
     ) -> None:
         self._call, self._say, self._label, self._find = call, say, label, find
         self.hidden: frozenset[str] = frozenset()
+        self.expiry_hours: int | None = None
         self._states: list[_State] = []
         self._shown: dict[str, Json] = {}  # The requests, by device.
         self._own_request: str | None = None
@@ -136,6 +141,8 @@ class ChatModeration:
                 )
             case "/admins-only", "on" | "off":
                 self._change("group.set_admins_only", admins_only=rest == "on")
+            case "/expiry", _ if found := re.fullmatch(r"off|([0-9]{1,9})( discard)?", rest):
+                self._set_expiry(int(found[1]) if found[1] else None, discard=bool(found[2]))
             case _ if command in _COMMANDS:
                 self._say(HELP, "")
             case _:
@@ -148,6 +155,16 @@ class ChatModeration:
         for note in done.get("notes", ()):
             self._say(note["message"], "")
         return done
+
+    def _set_expiry(self, hours: int | None, *, discard: bool) -> None:
+        try:
+            self._change("group.set_expiry", hours=hours, discard=discard)
+        except RpcError as error:
+            if error.kind != "last_copy":
+                raise
+            raise UnusableInput(
+                f"the messages that the group has would expire too: /expiry {hours} discard insists"
+            ) from error
 
     def _withdraw(self) -> None:
         """Admins who were apart may have made one each."""
@@ -194,7 +211,10 @@ class ChatModeration:
             before, self._states = self._states, _states_of(members)
             self.hidden = frozenset(members["hidden"])
             present = {one["person"] for one in members["people"]}
+            self.expiry_hours = members["expiry_hours"]
             for kind, person in before if members["standing"] == "active" else ():
+                if kind == "expiry" and self.expiry_hours:
+                    continue  # The new period is shown below.
                 if (kind, person) not in self._states and (kind != "read_only" or person in present):
                     self._show_state(kind, person, is_on=False)
             for kind, person in self._states:
@@ -206,7 +226,8 @@ class ChatModeration:
             self._shown = {one["endpoint_id"]: one for one in members["join_requests"]}
 
     def _show_state(self, kind: str, person: str, *, is_on: bool) -> None:
-        self._say(_STATES[kind][not is_on].format(who=self._label(person)), "")
+        who = "" if kind == "expiry" else self._label(person)
+        self._say(_STATES[kind][not is_on].format(who=who, hours=person), "")
 
     def _show_request(self, request: Json) -> None:
         """The greeting comes last, so that nothing of ours can seem to follow from it."""
@@ -225,6 +246,7 @@ def _claimed_date(claimed_ms: int) -> str:
 def _states_of(members: Json) -> list[_State]:
     return [
         *([("admins_only", "")] if members["admins_only"] else []),
+        *([("expiry", str(members["expiry_hours"]))] if members["expiry_hours"] else []),
         *(("read_only", one["person"]) for one in members["people"] if one["read_only"]),
         *(("hidden", person) for person in members["hidden"]),
         *([("full", "")] if members["join_requests_full"] else []),

@@ -134,6 +134,11 @@ class RoomBase:
         return self._state.group.view.admins_only
 
     @property
+    def expiry_hours(self) -> int | None:
+        """How long a group's messages live, or None if they stay."""
+        return self._state.group.view.expiry_hours
+
+    @property
     def hidden(self) -> list[str]:
         """The persons whose messages are hidden."""
         return list(self._state.group.view.hidden)

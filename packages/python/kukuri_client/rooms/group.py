@@ -145,6 +145,7 @@ class View:
     awaits_approval: bool = False
     request: RequestState | None = None
     other_device_asks: bool = False
+    expiry_hours: int | None = None
 
 
 class Room(Protocol):
@@ -244,6 +245,10 @@ class Group:
         """Make an admin's decision, which may have to sweep a person's messages, and return the note."""
         return warning_of((yield from self._change(method, **params, timeout_s=SCAN_S)))
 
+    def set_expiry(self, hours: int | None, discard: bool) -> Steps[Noted | None]:
+        """Set the period, and return the sidecar's note."""
+        return warning_of((yield from self._change("group.set_expiry", hours=hours, discard=discard)))
+
     def decline(self, whom: str | Iterable[str]) -> Steps[Noted | None]:
         """Decline requests with one record of the log."""
         if ids := [whom] if isinstance(whom, str) else [*whom]:
@@ -309,6 +314,7 @@ class Group:
             told["awaits_approval"],
             told["request"],
             told["other_device_asks"],
+            told["expiry_hours"],
         )
         if view != self.view:
             before, self.view = self.view, view

@@ -150,7 +150,12 @@ def create_params(options: CreateOptions) -> Json:
     names = CreateOptions.__annotations__
     if unknown := options.keys() - names.keys():
         raise TypeError(f"create has no option {min(unknown)!r}: use {', '.join(names)}")
-    return {"bootstrap": options.get("peers", []), **settings(options), "access": "private"}
+    params: Json = {"bootstrap": options.get("peers", []), **settings(options), "access": "private"}
+    if (params.get("history") or {}).get("hours") is not None:
+        raise TypeError(
+            "a group takes no hours in history: to let its messages expire, call room.set_expiry(hours)"
+        )
+    return params
 
 
 def settings(options: EntryOptions) -> Json:
