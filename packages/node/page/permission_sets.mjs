@@ -112,6 +112,14 @@ export const SETS = {
       "group.make_owner"
     ]
   },
+  "expiry": {
+    "commands": [
+      "call"
+    ],
+    "methods": [
+      "group.set_expiry"
+    ]
+  },
   "account": {
     "commands": [
       "call"
