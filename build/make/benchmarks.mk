@@ -76,6 +76,9 @@ bench-hiding: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="
 bench-refusing: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--source --posts 8000"]: erasing 80,000 posts of a refused author, and what another topic notices
 	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/refusing.py $(ARGS)
 
+bench-expiring: $(CAN_TEST) ## [ARGS="--messages 10000"]: 50,000 messages of a group expiring, and what another topic notices
+	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/expiring.py $(ARGS)
+
 bench-everyday: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) $(JS_TOOLS) ## [ARGS="--source --only send leave"]: everyday calls at two sizes, through each client beside bare JSON-RPC (10 minutes)
 	@build/need.sh node chromium
 	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/everyday.py $(ARGS)

@@ -1,14 +1,18 @@
 /** A group's period through rooms, stores and pages, with real sidecars. */
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { after, test } from "node:test";
 
 import { serve } from "../bridge.mjs";
 import { connect, userMessage } from "../page.mjs";
-import { roomStore } from "../stores.mjs";
-import { eventually, startNodes } from "../testing/nodes.mjs";
+import { countStore, messagesStore, roomStore } from "../stores.mjs";
+import { eventually, groupOf, startNodes } from "../testing/nodes.mjs";
+import { REPOSITORY } from "../testing/project.mjs";
+import { python } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
-const { nodes, close } = await startNodes(2);
+const { nodes, folder, close } = await startNodes(2);
 const [host, guest] = nodes;
 after(close);
 
@@ -31,6 +35,26 @@ test("an admin sets, shortens and lifts the period, and a member's store follows
   await shows(24);
   await ada.setExpiry(null);
   await shows(null);
+});
+
+test("open lists and counts drop what has expired", LIMIT, async (t) => {
+  const clock = join(folder, "clock");
+  const setClocks = (hours, flag) => writeFileSync(clock, new BigInt64Array([BigInt(3_600 * hours)]), { flag });
+  setClocks(0, "w");
+  const travellers = await startNodes(2, [python, join(REPOSITORY, "tests/peers/wrong_clock.py"), `@${clock}`]);
+  t.after(travellers.close);
+  const [ada, ben] = await groupOf(travellers.nodes);
+  await ada.setExpiry(24, { discard: true });
+  await ben.send("old");
+  await ben.sendPrivate(ada.person, "private");
+  const stores = [messagesStore(ada), messagesStore(ada, { folded: true }), messagesStore(ada, { withPerson: ben.person })];
+  const count = countStore(ada);
+  for (const store of [...stores, count]) t.after(store.subscribe(() => {}));
+  const seen = () => [...stores.map((store) => store.getSnapshot().data.length), count.getSnapshot().data];
+  await eventually(seen, [1, 1, 1, 1]);
+  setClocks(25, "r+");
+  process.kill(travellers.nodes[1].sidecar.pid, "SIGKILL"); // A new neighbour has the clocks compared at once.
+  await eventually(seen, [0, 0, 0, 0]);
 });
 
 test("create refuses a history in hours, and a join only notes it", LIMIT, async () => {
