@@ -109,6 +109,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             topic.record_with(new)
             new.on_due = partial(_resume, new)
             self._follow_authors(new)
+            follow_expiry(new)
             new.changed()
             # The state is opened after the history.
             self._context.timer_queue.set((new, "resume"), anyio.current_time(), partial(_resume, new))
@@ -275,6 +276,14 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             for topic_id, one in self.open.items()
             if not one.topic.settings.account
         ]
+
+
+def follow_expiry(history: TopicHistory | None) -> None:
+    """Have a group's history follow its period, if it has ever had one."""
+    if history and history.topic.access.has_expiries:
+        from kukuri_sidecar.rooms.history.expiring import Expiring
+
+        history.part(Expiring).follow()
 
 
 def _resume(history: TopicHistory, _: float = 0.0) -> None:
