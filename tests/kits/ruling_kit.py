@@ -5,6 +5,8 @@ from __future__ import annotations
 from hashlib import sha256
 from random import Random
 
+from msgspec.structs import replace
+
 from kits.group_kit import NOW_MS, admitted, founded, level
 from kukuri_sidecar.proto.group.asking import ticket_at
 from kukuri_sidecar.proto.group.group import Group
@@ -69,6 +71,11 @@ def with_every_ruling() -> Group:
     return owner
 
 
+def without_version(frame):
+    """The last release sends no version in its Hello, and ignores ours."""
+    return replace(frame, version=0) if hasattr(frame, "version") else frame
+
+
 def plain_life(module) -> str:
     """Return a hash of the records and frames of a group without rulings. ``module`` imports by name."""
     wire, rng = module("wire.group_log"), Random(7)
@@ -84,8 +91,8 @@ def plain_life(module) -> str:
             for (group, exchange), (_, theirs) in (sides, sides[::-1]):
                 exchange.advance(now)
                 for _, frame in exchange.poll(now, len(group.log.entries), lambda _: True):
-                    sent.update(body := wire.encode_frame(frame))
-                    theirs.receive(group.device.endpoint_id, wire.decode_frame(body))
+                    sent.update(wire.encode_frame(without_version(frame)))
+                    theirs.receive(group.device.endpoint_id, wire.decode_frame(wire.encode_frame(frame)))
 
     guests = []
     for role in ("member", "member", "device", "keeper"):

@@ -95,8 +95,9 @@ def test_the_vectors_are_written_and_read_as_they_were():
     ]
 
 
-def test_the_kinds_fields_and_roles_of_records_never_change():
-    """Every release refuses any other, and then misses all later removals. Write a ruling instead."""
+def test_the_kinds_fields_and_roles_of_records_change_only_with_the_logs_version():
+    """Every release refuses any other, and then misses all later removals. Write a ruling if you can."""
+    assert group_log.LOG_VERSION == 1
     kinds = (group_log.Record, group_log.Request, group_log.Marks, *get_args(group_log.Body))
     assert [(one.__struct_config__.tag, " ".join(one.__struct_fields__)) for one in kinds] == [
         (None, "parents by office body signature"),
@@ -111,6 +112,7 @@ def test_the_kinds_fields_and_roles_of_records_never_change():
         (6, "commitment sender boxes earlier chain"),
         (7, "epoch sender boxes"),
         (8, "grant time_ms session seq message_id"),
+        (9, "person"),
     ]
     assert get_args(group_log.InvitedAs) == ("member", "keeper", "device")
 
