@@ -4,6 +4,7 @@
 
 Linux. It runs the sources, as it moves their clocks. An index, a folded cursor and a subscription are open.
 It fails on a wrong count, or if the other topic is held up for more than 100 ms.
+It then measures the start and the idle CPU time of 60 groups with a period.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from statistics import median
 
 import anyio
 from archive import PATIENCE_S, goal_row
@@ -30,6 +32,10 @@ from rows import Row
 from kits.public_kit import FOREVER
 from peers.launcher import with_wrong_clock
 from peers.sidecar import LOOPBACK, Sidecar, sidecar
+
+GROUPS, STARTS = 60, 5
+SETTLE_S, IDLE_S = 10, 65  # Each group checks once a minute.
+MOST_START, MOST_IDLE_PERCENT = 2.0, 2  # as in `make bench-sixty` and `make bench-check`
 
 
 @asynccontextmanager
@@ -98,6 +104,47 @@ async def measure(folder: Path, count: int) -> list[Row]:
         ]
 
 
+async def fill(folder: Path, groups: int, hours: int | None) -> None:
+    async with device(folder, 0) as host:
+        for number in range(groups):
+            topic_id = (await host.call("group.create", name=f"group {number}"))["topic_id"]
+            if hours:
+                await host.call("group.set_expiry", topic_id=topic_id, hours=hours)
+            await host.call("topic.publish", topic_id=topic_id, payload_b64="AAAA", if_isolated="queue")
+
+
+async def start_s(folder: Path) -> float:
+    async with device(folder, 0) as host:
+        return cpu_seconds(host.process.pid)
+
+
+async def many_groups(folder: Path) -> list[Row]:
+    """Compare nearly empty groups that have a period with the same without one, and with an empty profile."""
+    kinds = {"empty": (0, None), "without": (GROUPS, None), "with": (GROUPS, 24)}
+    for name, kind in kinds.items():
+        await fill(folder / name, *kind)
+    turns = [{name: await start_s(folder / name) for name in kinds} for _ in range(STARTS)]
+    start = {name: median(one[name] for one in turns) for name in kinds}
+    async with device(folder / "with", 0) as ours, device(folder / "without", 0) as plain:
+        await anyio.sleep(SETTLE_S)
+        before = {one: cpu_seconds(one.process.pid) for one in (ours, plain)}
+        await anyio.sleep(IDLE_S)
+        idle, plain_idle = (
+            100 * (cpu_seconds(one.process.pid) - was) / IDLE_S for one, was in before.items()
+        )
+    ratio, plain_ratio = (start[name] / start["empty"] for name in ("with", "without"))
+    return [
+        goal_row(
+            f"Start of {GROUPS} groups by an empty one, without a period {plain_ratio:.2f}",
+            ratio,
+            MOST_START,
+            "x",
+            2,
+        ),
+        goal_row(f"Idle CPU, without a period {plain_idle:.2f} %", idle, MOST_IDLE_PERCENT, "%", 2),
+    ]
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--messages", type=int, default=50_000)
@@ -105,7 +152,7 @@ def main() -> int:
     profile = cached_profile(count)
     with tempfile.TemporaryDirectory(dir=CACHE) as folder:
         shutil.copytree(profile, Path(folder) / "admin")
-        rows = anyio.run(measure, Path(folder), count)
+        rows = anyio.run(measure, Path(folder), count) + anyio.run(many_groups, Path(folder))
     print(*rows, sep="\n")
     return any(row.reached is False for row in rows)
 

@@ -1,10 +1,17 @@
-"""Random lives of a group whose admins set periods, with absences, kills and a clock that is a year ahead."""
+"""Random lives of a group whose owners promote, resign and set periods.
 
+They have absences, kills, restored profiles, an account, and a clock that is a year off.
+"""
+
+import shutil
 from asyncio import sleep
+from contextlib import suppress
 
 import pytest
 
 from kits.expiry_kit import CHECK_S, HOUR_S, YEAR_S, files_with, group, later, off, on, say, stored
+from kukuri_sidecar.errors import LastCopy, NotPermitted, UnknownMember
+from sim.family import start
 from sim.safe_files import keeper_of
 from sim.town.town import run
 
@@ -23,6 +30,7 @@ class Life:
             [],
         )  # The true time of each envelope; that and the hours of each ruling.
         self.held = {one: set() for one in self.devices}
+        self.backups = {}
 
     async def turn(self):
         rng = self.rng
@@ -30,7 +38,12 @@ class Life:
         present = rng.sample(self.devices, rng.randint(1, len(self.devices)))
         await on(*present)
         for one in present:
-            if one in self.admins and rng.random() < 0.4:
+            role = (await one.call("group.members"))["role"]
+            if role == "owner" and rng.random() < 0.5:
+                with suppress(NotPermitted, UnknownMember):  # It may lack the key, or the other's admission.
+                    other = rng.choice(self.readers)
+                    await one.call("group.set_role", endpoint_id=other.laptop.id, role="owner")
+            if role in ("owner", "admin") and rng.random() < 0.4:
                 await one.call("group.set_expiry", hours=(hours := rng.choice(PERIODS)), discard=True)
                 self.rulings.append((self.town.unix_s, hours))
             if one in self.readers and not one.laptop.ahead_s:  # A wrong date moves a message's time.
@@ -44,8 +57,28 @@ class Life:
             self.judge(one)
             if rng.random() < 0.3:
                 await one.laptop.kill()
+        if (founder := self.admins[0]) in present and rng.random() < 0.6:
+            await self.resign(founder)
         await off(*present)
+        if rng.random() < 0.5:
+            self.back_up_or_restore(rng.choice(self.devices))
         await sleep(HOUR_S * rng.choice((1, 10, 20, 30)))
+
+    async def resign(self, founder):
+        """Her device is then out, and no longer part of the life."""
+        with suppress(LastCopy, NotPermitted):
+            if founder.laptop.sidecar:
+                await founder.call("group.remove", endpoint_id=founder.laptop.id)
+                await sleep(5)
+                self.devices, self.readers = self.devices[1:], self.readers[1:]
+
+    def back_up_or_restore(self, device):
+        """A restored profile is judged from what it then holds."""
+        if (backup := self.backups.pop(device, None)) is None:
+            self.backups[device] = self.town.new_folder() / "backup"
+            shutil.copytree(device.laptop._profile, self.backups[device])
+        else:
+            device.laptop._profile, self.held[device] = backup, set()
 
     def judge(self, device):
         """A message goes only once some ruling's period has passed since both were written."""
@@ -58,7 +91,12 @@ class Life:
     async def end(self):
         self.wrong.laptop.ahead_s = 0
         await on(*self.devices)
-        await self.admins[0].call("group.set_expiry", hours=24, discard=True)
+        await sleep(CHECK_S)
+        listed = [(await one.call("group.members"))["people"] for one in self.devices]
+        owners = [sorted(one["person"] for one in people if one["role"] == "owner") for people in listed]
+        assert owners[0]
+        assert owners == owners[:1] * len(owners)
+        await self.admins[1].call("group.set_expiry", hours=24, discard=True)
         await sleep(CHECK_S)
         assert {(await one.call("group.members"))["expiry_hours"] for one in self.readers} == {24}
         await later(25, *self.devices)
@@ -74,10 +112,23 @@ def test_no_message_goes_before_its_time_and_afterwards_none_is_left(seed, numbe
     async def live(town):
         ada, ben, cem = await group(town, 2, hours=None)
         await ada.call("group.set_role", endpoint_id=ben.laptop.id, role="admin")
-        life = Life(town, (ada, ben), (cem, await keeper_of(town, ada)))
+        await cem.laptop.call("account.create")
+        phone = await start(town)
+        await phone.laptop.call("account.join", secret=(await cem.laptop.call("account.link"))["link"])
+        phone.topic_id = ada.topic_id
+        await sleep(60)
+        keeper = await keeper_of(town, ada)
+        await keeper.call("topic.join", remember=True)
+        life = Life(town, (ada, ben), (cem, phone, keeper))
         await off(*life.devices)
         for _ in range(12):
             await life.turn()
         await life.end()
+        print(
+            "STAT",
+            len(life.devices),
+            len(life.rulings),
+            len(life.readers[0].laptop.sidecar.node.groups.of(bytes.fromhex(ada.topic_id)).group.log.owners),
+        )
 
     run(live, seed + number)

@@ -83,6 +83,19 @@ async def test_nobody_steps_down_for_a_successor_who_has_not_shown_her_key(town)
 
 
 @in_town
+async def test_an_owner_with_an_open_link_is_told_that_she_does_not_step_down(town):
+    ada, _, ben = await two_owners(town)
+    await ada.call("topic.invite", role="device")
+    await ada.call("group.export")
+    for dry_run in (True, False):
+        assert [one["code"] for one in (await ada.call("topic.leave", dry_run=dry_run))["notes"]] == [
+            "stays_owner"
+        ]
+    await sleep(2)
+    assert (await roles(ben))[ada.who] == "owner"
+
+
+@in_town
 async def test_the_deputy_replaces_a_founder_whose_laptop_has_died(town):
     ada, sue, _ = await two_owners(town)
     await away(ada)

@@ -160,6 +160,8 @@ class ChatModeration:
         try:
             self._change("group.set_expiry", hours=hours, discard=discard)
         except RpcError as error:
+            if error.kind == "invalid_params":
+                raise UnusableInput("give the period in hours, from 24 up to ten years") from error
             if error.kind != "last_copy":
                 raise
             raise UnusableInput(

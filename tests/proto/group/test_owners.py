@@ -2,14 +2,15 @@
 
 import pytest
 
-from kits.group_kit import admitted, contents, founded, level, signed
+from kits.group_kit import admitted, contents, founded, invited, level, signed
 from kits.named_rows import table
 from kukuri_sidecar.errors import DecodeError, NotPermitted
 from kukuri_sidecar.proto.group.asking import can_return
 from kukuri_sidecar.proto.group.rehearsal import copy_of
 from kukuri_sidecar.proto.group.versions import SAVED_CHANGES, Versions
 from kukuri_sidecar.rooms.leaving import losses
-from kukuri_sidecar.wire.group_log import LOG_VERSION, End, Promote, encode_record
+from kukuri_sidecar.wire.group_keys import GroupKeys
+from kukuri_sidecar.wire.group_log import LAST_MS, LOG_VERSION, End, Promote, encode_record
 
 
 def person(group, of):
@@ -130,6 +131,23 @@ def test_an_owner_whom_an_admin_removes_meanwhile_returns_by_her_key():
     assert [ada.obstacle(one) for one in ada.log.persons_with(ada.log.owners[1].key)] == ["withdrawn", None]
     with pytest.raises(NotPermitted, match="invite her again"):
         ada.demote(ada.log.owners[1])
+
+
+def test_a_person_with_two_grants_is_promoted_once_and_steps_down_with_both():
+    ada = founded()
+    guest = invited(ada, ticket=ada.invite("member", 1, LAST_MS)[1])
+    for ticket in (guest.keys.ticket, ada.invite("member", 1, LAST_MS)[1]):
+        guest.keys = GroupKeys(ada.keys.secret, is_keeper=False, ticket=ticket, person=guest.keys.person)
+        request = guest.requests()[-1]
+        ada.admit(ada.log.by_key[request.key][0], request)
+    level(ada, guest)
+    key = guest.own.person.key
+    assert len(ada.roster.grants_of(key)) == 2
+    promote(ada, guest)
+    assert (len(ada.roster.owners_with(key)), guest.is_admin, guest.has_chores()) == (1, True, False)
+    guest.leave()
+    level(ada, guest)
+    assert (ada.roster.grants_of(key), ada.doubts.listed()) == ([], [])
 
 
 def test_an_owner_whose_office_has_ended_meanwhile_takes_a_new_one(club):

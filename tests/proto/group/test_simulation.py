@@ -14,7 +14,7 @@ FIRST |= {"recalls": 46, "strangers-listed": 20, "knocks": 83, "known-links": 10
 FIRST |= {"strangers-heard": 20, "expiry": 4, "recalls-only-named": 7}
 FIRST |= {"recalls-linked": 7, "refusals": 7, "sent-for-recalled": 7}
 FIRST |= {"epoch-after-doubts": 7, "older-invitations": 7, "sent-by-maker": 7}
-FIRST |= {"earlier-owners": 8, "resigned-owners": 8}
+FIRST |= {"earlier-owners": 38, "resigned-owners": 128}
 FIRST |= {"strangers-only-admit": 7, "missed-removals": 6, "referrals": 10}
 
 
