@@ -4,7 +4,10 @@ from asyncio import sleep
 
 import pytest
 
+from kits.account_kit import start_with_own_key
 from kukuri_sidecar.errors import LastCopy, NotPermitted
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.rooms.backup.writing import back_up
 from sim.family import count, founder, guest, send, start
 from sim.leavers import SITUATIONS, leaves, refusal, restart
 from sim.safe_files import away, back, is_sent, keeper_of, member
@@ -191,3 +194,21 @@ async def test_the_first_promotion_needs_the_versions_which_outlast_a_restart(to
     await promote(ada, sue)
     assert list((await roles(ada)).values()) == ["owner"] * size
     assert not await is_sent(ada, 0)
+
+
+@in_town
+async def test_a_promoted_owner_who_is_alone_is_in_at_once_when_restored_as_a_new_device(town, tmp_path):
+    ada = await founder(town)
+    sue = await member(town, ada)
+    await promote(ada, sue)
+    await leaves(ada)
+    await sleep(5)
+    await away(ada, sue)
+    back_up(
+        sue.laptop._profile, tmp_path / "backup", None, print, files=False, overwrite=False, unencrypted=True
+    )
+    sue.laptop.wipe()
+    restore(tmp_path / "backup", sue.laptop._profile, None, print, new_device=True)
+    await start_with_own_key(sue.laptop)
+    (person,) = (await sue.call("group.wait"))["people"]
+    assert (person["role"], len(person["devices"])) == ("owner", 2)
