@@ -18,7 +18,7 @@ from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.group import Group
-from kukuri_sidecar.rooms.groups.log_file import RECEIPT, SEEN, LogFile
+from kukuri_sidecar.rooms.groups.log_file import RECEIPT, SEEN, VERSION, LogFile
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.state import open_item, parse_write
@@ -35,7 +35,7 @@ def opened_by(reader, holder, topic):
         group = Group(keys, identity.choose(None, own)[0], Random(0), time.time_ns)
         for profile in (own, other):
             for content in filter(None, LogFile(profile, f"group-{topic}.log").read()):
-                if not content.startswith((RECEIPT, SEEN)):
+                if not content.startswith((RECEIPT, SEEN, VERSION)):
                     group.log.add(content)
     group.keyring.update()
     access, found = GroupAccess(group), []

@@ -32,7 +32,7 @@ def in_loop(host, work):
 def test_after_a_refusal_the_room_goes_on_also_through_a_restart(client, tmp_path):
     with (
         opened(client, ephemeral=False, data_dir=tmp_path, config=DIRECT) as host,
-        opened("blocking", config=DIRECT) as friend,
+        opened("blocking", config=DIRECT | {"test_network": True}) as friend,
     ):
         ada = host.do(host.node.create, "club")
         ben = friend.node.join(host.do(ada.invite))

@@ -28,6 +28,7 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
+    rooms.room_files.only_kept.MAX_TICKETS
     rooms.account.fetching.MAX_UNREADABLE node.discovery.public_records.MAX_LISTED
     node.discovery.publisher.MAX_REPEATS
     rooms.backup.archive.MAX_TOPICS rooms.backup.unfetched.MAX_COUNTED rooms.replication.unsent.MAX_COMPARED
@@ -107,6 +108,7 @@ OF_ONE = """
 """Limits per message, connection, lookup, search, file or server; `fill` reports the number of those."""
 
 KEPT_FULL = """
+    proto.history.expiry.MAX_TERMS rooms.replication.orphans.MAX_LEAVERS
     node.peers.narrow_paths.MAX_ADDRESSES net.source_addresses.MAX_PEERS
     rooms.shared_state.layouts.MAX_LAYOUT_BYTES rooms.signals.limits.MAX_SENDERS
     node.storage.writer.MAX_READ_FILES proto.quic.endpoint.MAX_UNREACHED

@@ -203,7 +203,8 @@ async def test_a_group_that_is_left_after_a_removal_warns_only_if_nobody_has_hea
     for one in [laptop] if is_heard else [laptop, ben]:
         await one.quit()
     await ada.call("account.remove", endpoint_id=laptop.id)
-    await ada.call("topic.leave", topic_id=club)
+    left = await ada.call("topic.leave", topic_id=club, discard=True)
+    assert left["reasons"] == ([] if is_heard else ["unsent"])
     await sleep(2)
     assert ("may still be" in str((await get(ada, "rooms"))[0]["note"])) != is_heard
 

@@ -11,6 +11,7 @@ from kukuri_sidecar.rooms.backup.writing import back_up
 from sim.family import count, founder, guest, send, start
 from sim.leavers import SITUATIONS, leaves, refusal, restart
 from sim.safe_files import away, back, is_sent, keeper_of, member
+from sim.timeline import Device
 from sim.town.town import in_town
 
 
@@ -199,7 +200,10 @@ async def test_the_first_promotion_needs_the_versions_which_outlast_a_restart(to
 @in_town
 async def test_a_promoted_owner_who_is_alone_is_in_at_once_when_restored_as_a_new_device(town, tmp_path):
     ada = await founder(town)
-    sue = await member(town, ada)
+    sue = Device(town.laptop(ada.laptop.config, router="none"))
+    await start_with_own_key(sue.laptop)
+    sue.topic_id = await sue.laptop.join(**await ada.laptop.invite(ada.topic_id))
+    sue.who = (await sue.call("group.wait"))["person"]
     await promote(ada, sue)
     await leaves(ada)
     await sleep(5)

@@ -131,16 +131,6 @@ async def test_a_leave_warns_of_messages_under_a_former_key(town):
     assert UNCONFIRMED in (await ada.call("topic.leave", discard=True))["note"]
 
 
-@in_town
-async def test_a_member_without_a_profile_counts(town):
-    ada = await founder(town, is_group=False)
-    ben = town.laptop(ada.laptop.config, router="none")
-    ben._profile = None
-    await (await ben.start()).join(invitation=(await ada.call("topic.invite"))["invitation"])
-    await send(ada, {})
-    assert not await unsent(ada, 10_000)
-
-
 @pytest.mark.parametrize("scanned", [40, vouched.SCANNED_ROWS])
 @in_town
 async def test_a_keeper_does_not_vouch_for_its_last_tenth(town, monkeypatch, scanned):

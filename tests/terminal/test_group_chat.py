@@ -161,7 +161,7 @@ def test_removing_oneself_says_what_would_be_lost_and_must_be_typed_again(tmp_pa
         host.call("topic.publish", topic_id=topic, payload_b64="aGk=", if_isolated="queue")
     with terminal("chat", "notes", "--group", "--data-dir", str(tmp_path)) as ann:
         ask(ann, "/people", own_id[:6])
-        ask(ann, f"/unlink {own_id[:10]}", "(?s)you have not left.*you wrote.*could read.*again")
+        ask(ann, f"/unlink {own_id[:10]}", "(?s)you have not left.*only on this device.*could read.*again")
         assert "you were removed" not in ann.seen
         ask(ann, f"/unlink {own_id[:10]}", "you were removed")
 

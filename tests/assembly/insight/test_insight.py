@@ -452,9 +452,9 @@ async def test_more_to_pass_on_than_a_cap_allows(fields: tuple[str, ...]) -> Non
         one, two = [await stack.enter_async_context(running()) for _ in range(2)]
         two.node.peers.learn(one.hint, "ticket")
         two.node.peers.judge(one.id, Opinion(blocked=True))  # their messages travel only through the hub
-        await hub.join()
+        await hub.join(mode=Mode.AUTO)  # Signed messages wait instead.
         for member in (one, two):
-            await member.join(hub.hint)
+            await member.join(hub.hint, mode=Mode.AUTO)
         await until(lambda: len(hub.node.topics.list([TOPIC])[0].neighbors) == 2)
         count = 0
 

@@ -165,7 +165,7 @@ async def test_a_full_disk_makes_no_group_and_no_promise_and_loses_no_records(to
     ada = await founder(town)
     with disk_fills(), pytest.raises(StorageError, match="not created"):
         await ada.laptop.call("group.create", name="second")
-    with disk_fills(after=1), pytest.raises(StorageError, match="no link"):
+    with disk_fills(after=2), pytest.raises(StorageError, match="no link"):
         await invitation(ada, role="device", private_messages=True)
     sound = (log := log_of(ada)).read_bytes()
     for damaged, is_cut in ((sound + b"torn", True), (sound + bytes(65_000), False), (b"?" + sound, False)):

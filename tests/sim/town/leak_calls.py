@@ -77,6 +77,7 @@ WAYS = {
     "group.set_role": [OF_DEVICE | {"role": "admin"}],
     "group.withdraw": [IN_ROOM | {"invitation_id": Seen(["invitation_id"])}],
     "group.set_read_only": [OF_DEVICE | {"read_only": True}],
+    "group.set_expiry": [IN_ROOM | {"hours": 24, "discard": True}],
     "group.set_admins_only": [IN_ROOM | {"admins_only": True}],
     "group.unhide": [OF_DEVICE],
     "group.approve": [OF_DEVICE],

@@ -21,6 +21,7 @@ PLAIN = {
     "role": "admin",
     "read_only": True,
     "admins_only": True,
+    "hours": 87_600,
     "patch": {},
 }
 
