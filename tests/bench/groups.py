@@ -24,7 +24,7 @@ from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.group.group import Group
-from kukuri_sidecar.rooms.groups.log_file import RECEIPT, SEEN, SWEPT, LogFile
+from kukuri_sidecar.rooms.groups.log_file import RECEIPT, SEEN, SWEPT, VERSION, LogFile
 from kukuri_sidecar.rooms.groups.names import log_name
 from kukuri_sidecar.rooms.persistence.memory import Memory
 from kukuri_sidecar.wire.group_keys import GroupKeys
@@ -64,7 +64,7 @@ def fill(folder, devices, changes):
         group = Group(saved.keys, identity.choose(None, profile)[0], SystemRandom(), wall_ms)
         file = LogFile(profile, log_name(saved.id))
         for content in filter(None, file.read()):
-            if not content.startswith((RECEIPT, SEEN)):
+            if not content.startswith((RECEIPT, SEEN, VERSION)):
                 group.log.add(content)
         size, others = len(group.log.entries), [admit(group) for _ in range(devices - 2)]
         for _ in range(changes // 2):

@@ -16,7 +16,7 @@ from nacl import bindings as sodium
 from nacl.exceptions import CryptoError
 
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.rooms.groups.log_file import NOTE, RECEIPT, SEEN, LogFile
+from kukuri_sidecar.rooms.groups.log_file import NOTE, RECEIPT, SEEN, VERSION, LogFile
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.group_log import Epoch, Share, decode_record
 from kukuri_sidecar.wire.hashes import message_id
@@ -94,7 +94,11 @@ def _secrets(folder: Path, topic_id: str) -> set[bytes]:
     fresh |= {b64decode(one) for one in re.findall('"([A-Za-z0-9+/]{43}=)"', text)}
     with closing(Profile.open(folder)) as profile:
         entries = list(LogFile(profile, f"group-{topic_id}.log").read())
-    bodies = [decode_record(one).body for one in entries if one and not one.startswith((NOTE, RECEIPT, SEEN))]
+    bodies = [
+        decode_record(one).body
+        for one in entries
+        if one and not one.startswith((NOTE, RECEIPT, SEEN, VERSION))
+    ]
     secrets: set[bytes] = set()
     while fresh := fresh - secrets:
         secrets |= fresh
