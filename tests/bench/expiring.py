@@ -39,10 +39,10 @@ MOST_START, MOST_IDLE_PERCENT = 2.0, 2  # as in `make bench-sixty` and `make ben
 
 
 @asynccontextmanager
-async def device(folder: Path, ahead_hours: int) -> AsyncIterator[Sidecar]:
+async def device(folder: Path, ahead_hours: int, **config: object) -> AsyncIterator[Sidecar]:
     async with sidecar(line=with_wrong_clock(3_600 * ahead_hours)) as host:
         host.is_ours = False  # Noting the answers would add to every time.
-        await host.call("initialize", api_version=1, data_dir=str(folder), config=LOOPBACK)
+        await host.call("initialize", api_version=1, data_dir=str(folder), config=LOOPBACK | config)
         host.info = await host.call("node.info")
         yield host
 
@@ -125,7 +125,11 @@ async def many_groups(folder: Path) -> list[Row]:
         await fill(folder / name, *kind)
     turns = [{name: await start_s(folder / name) for name in kinds} for _ in range(STARTS)]
     start = {name: median(one[name] for one in turns) for name in kinds}
-    async with device(folder / "with", 0) as ours, device(folder / "without", 0) as plain:
+    resting = {"enable_dht": False}  # New groups would be searching a DHT that never answers.
+    async with (
+        device(folder / "with", 0, **resting) as ours,
+        device(folder / "without", 0, **resting) as plain,
+    ):
         await anyio.sleep(SETTLE_S)
         before = {one: cpu_seconds(one.process.pid) for one in (ours, plain)}
         await anyio.sleep(IDLE_S)

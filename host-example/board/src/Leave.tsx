@@ -4,7 +4,7 @@ import { Dialog, useAction } from "./controls";
 import type { BoardRoom } from "./model";
 
 const LOSSES: Record<string, string> = {
-  unsent: "Some changes are only on this device, and will be lost.",
+  unsent: "Some changes have reached nobody else, and will be lost.",
   files: "No other holder is confirmed for some files on this device, so they may be lost.",
   last_reader: "Nobody else has this board, so all its cards will be lost.",
   last_admin: "You own it, so nobody can invite or remove people afterwards.",
