@@ -62,7 +62,7 @@ for (const [where, node] of Object.entries(NODES)) {
       ["fields", (wrong) => room.share(BYTES, wrong)],
       ["fields", (wrong) => room.sharePrivate(room.person, BYTES, wrong)],
       ["name", (wrong) => room.add(BYTES, wrong)],
-      ["none", (wrong) => room.setRole(room.person, "admin", wrong)],
+      ["force", (wrong) => room.setRole(room.person, "admin", wrong)],
       ...Object.entries({ messages: "past", history: "limit", count: "signal", synced: "sent", diagnose: "timeoutMs", admitted: "timeoutMs", invite: "uses", link: "expires", exportKey: "forget", leave: "discard" }).map(([name, known]) => [known, (wrong) => room[name](wrong)]),
       ...Object.entries({ kept: "timeoutMs", fetch: "path", blob: "wait", url: "wait" }).map(([name, known]) => [known, (wrong) => room[name](FILE, wrong)]),
       ...["remove", "previewRemove"].map((name) => ["deviceOnly", (wrong) => room[name](room.person, wrong)]),

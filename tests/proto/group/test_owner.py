@@ -26,7 +26,7 @@ from peers import released
 
 NO_ROOM = ADMIN_BYTES + RESERVE_BYTES
 VOCABULARY = """
-Record(parents: [bytes], by: bytes, office: bytes, body: 0|1|2|3|4|5|6|7|8, signature: bytes)
+Record(parents: [bytes], by: bytes, office: bytes, body: 0|1|2|3|4|5|6|7|8|9, signature: bytes)
 0 Create(owner: bytes, device: bytes, commitment: bytes)
 1 Invite(key: bytes, invited_as: device|keeper|member, uses: int, expires_ms: int, proof: bytes)
 2 Admit(via: bytes, request: (key: bytes, device: bytes, person: bytes, nonce: bytes, signatures: [bytes]))
@@ -37,6 +37,7 @@ writes: bytes|none)], is_exact: bool)
 6 Epoch(commitment: bytes, sender: bytes, boxes: bytes, earlier: [bytes], chain: bytes)
 7 Share(epoch: bytes, sender: bytes, boxes: bytes)
 8 Retract(grant: bytes, time_ms: int, session: int, seq: int, message_id: bytes)
+9 Promote(person: bytes)
 """
 # A release takes each record from the owner's own device, after her share as an admin has filled.
 READER = """

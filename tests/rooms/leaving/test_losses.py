@@ -35,6 +35,12 @@ EXPORTED = {"is_key_elsewhere": True}
         "an export has no messages": (OWNER, [], EXPORTED, [LAST_READER]),
         "the only owner": (OWNER, [MEMBER], {}, [OWNERS_KEY, LAST_ADMIN]),
         "an admin does not replace the key": (OWNER, [MEMBER, ADMIN], {}, [OWNERS_KEY]),
+        "nor does an owner who has not shown hers": (
+            OWNER,
+            [ADMIN._replace(is_owner=True)],
+            {},
+            [OWNERS_KEY],
+        ),
         "a linked device does not replace the key": (OWNER, [LINKED], {}, [OWNERS_KEY]),
         "the owner has exported her key": (OWNER, [MEMBER], EXPORTED, []),
         "a device has joined with her key": (OWNER, [MEMBER, RECOVERED], {}, []),
