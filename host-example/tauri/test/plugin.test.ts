@@ -25,7 +25,7 @@ test("the window may call every method that the page or its rooms name", () => {
   const methods = JSON.parse(read("../../rpc-schema/openrpc.json")).methods.map(({ name }: { name: string }) => `"${name}"`);
   const named: string[] = methods.filter((method: string) => code.includes(method));
   for (const method of ["topic.history", "state.set", "topic.request", "blob.kept"]) assert.ok(named.includes(`"${method}"`));
-  // Kanoko has no page for accounts, so its window must not change one.
+  // Kanoko has no page for accounts or expiry, so its window must change neither.
   const changes = ["create", "join", "link", "fetch", "remove", "leave"].map((verb) => `"account.${verb}"`);
-  assert.deepEqual(named.filter((method) => !granted.includes(method)), changes);
+  assert.deepEqual(named.filter((method) => !granted.includes(method)), ['"group.set_expiry"', ...changes]);
 });
