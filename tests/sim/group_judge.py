@@ -125,12 +125,13 @@ class Judge(Watcher):
                 if not (record.office and has_power) or old not in seen or grant.id in seen:
                     continue
                 permits = []
-                for entry in grant.made:
+                for entry in (one for one in grant.made if isinstance(one.record.body, wire.Admit)):
                     body = entry.record.body
                     recalls = [one for one in model.records if one[:8] == body.request.nonce[:8]]
                     permits += [body.via] if model.rights[body.via].terms else recalls or [entry.id]
                     permits += counted.intersection(view.decisions(entry.id))
-                is_known = any(end in model.past[one] for one in permits)
+                is_promotion = grant.id in model.owners  # No removal of her earlier grant reaches it.
+                is_known = is_promotion or any(end in model.past[one] for one in permits)
                 require(is_known, 14, f"{node} has somebody as active whose return knew of no removal")
 
     def sent(self, node: Node, peer: Node, frame: wire.Records) -> None:
