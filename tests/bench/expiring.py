@@ -80,7 +80,7 @@ async def measure(folder: Path, count: int) -> list[Row]:
                     await anyio.sleep(0.01)
                 began, cpu_s = time.perf_counter(), cpu_seconds(pid)
                 slowest.clear()
-                while heard["retraction"] < count:  # noqa: ASYNC110
+                while heard["retraction"] < count:  # noqa: ASYNC110 - the probe counts the events
                     await anyio.sleep(0.01)
             seconds, cpu_s = time.perf_counter() - began, cpu_seconds(pid) - cpu_s
             await anyio.sleep(CALM_S)  # The file is still being scrubbed.
