@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 SCREENSHOTS = ROOT / ".cache/template"
 STORIES = ("admin", "member", "using", "unsaved", "leave", "upload", "move", "pictures", "groups")
-STORIES += ("place", "drafts", "typing")
+STORIES += ("place", "drafts", "typing", "decisions")
 MAX_PICTURE_BYTES = 100_000
 
 
@@ -84,6 +84,10 @@ def test_a_group_tells_the_truth(project: Path, subject: str, tmp_path, monkeypa
 
 def test_a_picture_says_that_it_is_not_sent_yet(project: Path) -> None:
     run(project, "upload_page.mjs")
+
+
+def test_a_decision_says_that_it_is_not_sent_yet(project: Path) -> None:
+    run(project, "decisions_page.mjs")
 
 
 def test_a_move_loses_nothing_and_leaves_no_dead_end(project: Path) -> None:

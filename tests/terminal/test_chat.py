@@ -15,7 +15,7 @@ from kits.terminal_kit import run, terminal
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.terminal.chat_history import PAGE_MESSAGES, in_authors_order
 from peers import released
-from peers.sidecar import node
+from peers.sidecar import RpcError, node
 from sim.town import host as town_host
 from sim.town.town import run as run_town
 
@@ -236,6 +236,31 @@ def test_plain_chat_and_a_signed_program_hear_each_other() -> None:
 
     with terminal(*CHAT, "--name", "ann") as ann:
         anyio.run(program, ann.until(TICKET)[1], ann)
+
+
+def test_a_visitor_holds_nothing_for_an_author_until_it_has_a_profile(tmp_path: Path) -> None:
+    async def author() -> None:
+        async with node(data_dir=str(tmp_path / "ada")) as ada:
+            topic = (await ada.call("topic.join", topic=CHAT[1], history={}))["topic_id"]
+            await ada.publish(topic, b"the only copy", if_isolated="queue")
+            visit = (*WITH_HISTORY, "--peer", ada.address)
+
+            with terminal(*visit) as visitor:
+                await anyio.to_thread.run_sync(visitor.until, "the only copy")
+                findings = (await ada.call("topic.diagnose", topic_id=topic, timeout_ms=0))["findings"]
+                assert "no_profile" in [one["code"] for one in findings]
+                assert (await ada.call("topic.sync", topic_id=topic, sent=True, timeout_ms=1_000))["unsent"]
+            with pytest.raises(RpcError) as refusal:
+                await ada.call("topic.leave", topic_id=topic)
+            assert refusal.value.details["reasons"] == ["unsent"]
+
+            with terminal(*visit, "--data-dir", str(tmp_path / "visitor")):
+                assert not (await ada.call("topic.sync", topic_id=topic, sent=True, timeout_ms=30_000))[
+                    "unsent"
+                ]
+                await ada.call("topic.leave", topic_id=topic)
+
+    anyio.run(author)
 
 
 @pytest.mark.long
