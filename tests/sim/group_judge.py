@@ -185,6 +185,10 @@ class Judge(Watcher):
             > core_log.MEMBER_BYTES + more
         )
 
+    def _can_share(self, node: Node) -> bool:
+        """A liar's flood uses up the share of the log that its person's honest devices write into."""
+        return not self._has_flooded(node.view, node.group.own.person.id, -2 * core_log.RESERVE_BYTES)
+
     # --- when all have come to rest ------------------------------------------------------------------------
 
     def meeting(self, hub: Node) -> None:
@@ -256,7 +260,7 @@ class Judge(Watcher):
 
     def _messages(self, camp: list[Node], readers: list[Node]) -> None:
         """A message is due unless the secret of its epoch has gone with devices that are out or lie."""
-        secrets = {name for one in readers for name in one.group.keyring.secrets}
+        secrets = {name for one in readers if self._can_share(one) for name in one.group.keyring.secrets}
         if camp[0].log.group_id not in secrets:
             return
         epochs = {name[:16] for name in secrets}
@@ -266,7 +270,7 @@ class Judge(Watcher):
         for node in camp:
             require(node.group.is_in, 8, f"{node} is not in")
             require(
-                node not in readers or secrets == set(node.group.keyring.secrets), 6, f"{node} lacks a secret"
+                node not in readers or secrets <= set(node.group.keyring.secrets), 6, f"{node} lacks a secret"
             )
             for one in held:
                 require(one in node.store, 13, f"{node} lacks a message")

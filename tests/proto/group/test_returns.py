@@ -145,3 +145,17 @@ def test_an_admin_cannot_reach_a_device_that_has_become_the_owners():
     remove(fay, laptop)
     level(fay, laptop)
     assert laptop.is_in
+
+
+@KINDS
+def test_a_return_is_repeated_if_its_admitter_was_removed_unawares(role, device_only):
+    owner, fay, eve = with_admins(2)
+    ben = admitted(owner, role)
+    wrong(owner, eve, ben, fay, device_only=device_only)
+    owner.confirm(ben.device.endpoint_id)
+    level(owner, fay)
+    remove(owner, fay)
+    talk(fay, ben)
+    assert ben.is_in
+    talk(owner, ben)
+    assert (reads_on(owner, ben), owner.in_doubt()) == (True, [])
