@@ -1,16 +1,18 @@
 """Random lives of a group whose owners promote, resign and set periods.
 
-They have absences, kills, restored profiles, an account, and a clock that is a year off.
+They have absences, kills, restored backups, an account, and a clock that is a year off.
 """
 
-import shutil
 from asyncio import sleep
 from contextlib import suppress
 
 import pytest
 
-from kits.expiry_kit import CHECK_S, HOUR_S, YEAR_S, files_with, group, later, off, on, say, stored
+from kits.cases import slow
+from kits.expiry_kit import CHECK_S, HOUR_S, YEAR_S, files_with, group, off, on, say, stored
 from kukuri_sidecar.errors import LastCopy, NotPermitted, UnknownMember
+from kukuri_sidecar.rooms.backup.restoring import restore
+from kukuri_sidecar.wire.envelope import parse_envelope
 from sim.family import start
 from sim.safe_files import keeper_of
 from sim.town.town import run
@@ -25,10 +27,8 @@ class Life:
     def __init__(self, town, admins, others):
         self.town, self.rng, self.admins, self.devices = town, town.rng, admins, (*admins, *others)
         self.readers, self.wrong = self.devices[:-1], town.rng.choice(self.devices)
-        self.written, self.rulings = (
-            {},
-            [],
-        )  # The true time of each envelope; that and the hours of each ruling.
+        self.written = {}  # The date of each envelope, by its author's clock.
+        self.rulings = []  # The true time and the hours of each.
         self.held = {one: set() for one in self.devices}
         self.backups = {}
 
@@ -46,13 +46,13 @@ class Life:
             if role in ("owner", "admin") and rng.random() < 0.4:
                 await one.call("group.set_expiry", hours=(hours := rng.choice(PERIODS)), discard=True)
                 self.rulings.append((self.town.unix_s, hours))
-            if one in self.readers and not one.laptop.ahead_s:  # A wrong date moves a message's time.
-                before = set(stored(one))
-                await say(one, f"{self.town.unix_s}")
-                self.written |= dict.fromkeys(
-                    set(stored(one)) - before - self.written.keys(), self.town.unix_s
-                )
+            if one in self.readers:
+                with suppress(NotPermitted):  # Its clock is behind.
+                    await say(one, f"{self.town.unix_s}")
+                self.written |= {it: parse_envelope(it).ts_ms / 1000 for it in stored(one)}
         await sleep(5)
+        if rng.random() < 0.5:
+            await self.back_up(rng.choice(present))
         for one in present:
             self.judge(one)
             if rng.random() < 0.3:
@@ -60,8 +60,8 @@ class Life:
         if (founder := self.admins[0]) in present and rng.random() < 0.6:
             await self.resign(founder)
         await off(*present)
-        if rng.random() < 0.5:
-            self.back_up_or_restore(rng.choice(self.devices))
+        if self.backups and rng.random() < 0.4:
+            self.restore(rng.choice(list(self.backups)))
         await sleep(HOUR_S * rng.choice((1, 10, 20, 30)))
 
     async def resign(self, founder):
@@ -72,13 +72,15 @@ class Life:
                 await sleep(5)
                 self.devices, self.readers = self.devices[1:], self.readers[1:]
 
-    def back_up_or_restore(self, device):
+    async def back_up(self, device):
+        self.backups[device] = self.town.new_folder() / "backup"
+        await device.laptop.call("profile.backup", path=str(self.backups[device]), unencrypted=True)
+
+    def restore(self, device):
         """A restored profile is judged from what it then holds."""
-        if (backup := self.backups.pop(device, None)) is None:
-            self.backups[device] = self.town.new_folder() / "backup"
-            shutil.copytree(device.laptop._profile, self.backups[device])
-        else:
-            device.laptop._profile, self.held[device] = backup, set()
+        device.laptop.wipe()
+        restore(self.backups.pop(device), device.laptop._profile, None, lambda *_: None)
+        self.held[device] = set()
 
     def judge(self, device):
         """A message goes only once some ruling's period has passed since both were written."""
@@ -99,15 +101,20 @@ class Life:
         await self.admins[1].call("group.set_expiry", hours=24, discard=True)
         await sleep(CHECK_S)
         assert {(await one.call("group.members"))["expiry_hours"] for one in self.readers} == {24}
-        await later(25, *self.devices)
-        await sleep(CHECK_S)
         assert self.written
-        for one in self.devices:
-            assert (stored(one), files_with(one, *self.written)) == ([], [])
+        for days in (25 / 24, 365):  # What a fast clock has dated lives a year longer.
+            await off(*self.devices)
+            self.town.skip_days(days)
+            await on(*self.devices)
+            await sleep(CHECK_S)
+            due = {it for it, at in self.written.items() if at + 24 * HOUR_S < self.town.unix_s - CHECK_S}
+            for one in self.devices:
+                assert (due.intersection(stored(one)), files_with(one, *due)) == (set(), [])
+        assert due == set(self.written)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("number", range(4))
+@pytest.mark.parametrize("number", [*range(4), *slow(*range(4, 12))])
 def test_no_message_goes_before_its_time_and_afterwards_none_is_left(seed, number):
     async def live(town):
         ada, ben, cem = await group(town, 2, hours=None)
@@ -124,11 +131,5 @@ def test_no_message_goes_before_its_time_and_afterwards_none_is_left(seed, numbe
         for _ in range(12):
             await life.turn()
         await life.end()
-        print(
-            "STAT",
-            len(life.devices),
-            len(life.rulings),
-            len(life.readers[0].laptop.sidecar.node.groups.of(bytes.fromhex(ada.topic_id)).group.log.owners),
-        )
 
     run(live, seed + number)

@@ -26,6 +26,7 @@ from kukuri_sidecar.rooms.backup.restoring import restore
 from kukuri_sidecar.rooms.history import expiring
 from sim.family import count, founder, guest, listed, send
 from sim.safe_files import is_sent, keeper_of
+from sim.town.system import full_disk
 from sim.town.town import in_town
 
 
@@ -265,6 +266,22 @@ async def test_a_restored_profile_hides_at_once_and_erases_after_a_neighbour(tow
     await on(ada)
     await sleep(CHECK_S)
     assert (stored(ada), stored(ben), files_with(ben, envelope)) == ([], [], [])
+
+
+@in_town
+async def test_on_a_full_disk_it_hides_and_erases_once_there_is_room(town):
+    ada, ben = await group(town)
+    await say(ada, "old")
+    (envelope,) = stored(ben)
+    await off(ada, ben)
+    await sleep(30 * HOUR_S)
+    await on(ben)
+    with full_disk(ben.laptop):
+        await on(ada)
+        await sleep(CHECK_S)
+        assert (await texts(ben), stored(ben)) == ([], [envelope])
+    await sleep(CHECK_S)
+    assert (stored(ben), files_with(ben, envelope), len(heard(ben, "topic.retracted"))) == ([], [], 1)
 
 
 @in_town
