@@ -64,8 +64,8 @@ reproduce: $(BINARY) ## freeze again from nothing: is every byte the same?
 	@$(FREEZE) --clean --workpath .cache/again/work --distpath .cache/again
 	diff -r dist/kukuri-sidecar .cache/again/kukuri-sidecar && echo "the same, $$(find dist/kukuri-sidecar -type f | wc -l) files"
 
-freeze-with: ## [VERSION=3.14]: freeze a copy of the clone with another Python, and run its self-test (needs conda)
-	build/freeze_with.sh $(or $(VERSION),3.14)
+freeze-with: ## [VERSION=3.14] [ARGS=demo]: freeze a copy of the clone with another Python that has only OpenSSL's hashes, and run its self-test (needs conda)
+	build/freeze_with.sh $(or $(VERSION),3.14) $(ARGS)
 
 audit: $(CAN_TEST) ## known holes in everything that we use, by pip-audit, npm audit and cargo audit (internet)
 	@build/need.sh python node cargo

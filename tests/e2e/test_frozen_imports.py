@@ -2,6 +2,7 @@
 
 import ast
 import re
+import runpy
 import sysconfig
 import zipfile
 from pathlib import Path
@@ -19,7 +20,8 @@ UNUSABLE_FUNCTIONS = {"_test_generator", "as_uri", "find_distributions", "from_u
 def left_out():
     spec = ast.parse((ROOT / "build" / "kukuri-sidecar.spec").read_bytes())
     (excludes,) = (one for one in ast.walk(spec) if isinstance(one, ast.keyword) and one.arg == "excludes")
-    return ast.literal_eval(excludes.value)
+    spare = runpy.run_path(str(ROOT / "build" / "spare_modules.py"))["unneeded"]()
+    return [*ast.literal_eval(excludes.value.left), *spare]
 
 
 def bundled_sources():
