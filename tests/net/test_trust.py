@@ -77,7 +77,7 @@ async def accepts(authority):
             return (await http.HttpClient(f"https://localhost:{port}", None).request("GET", "")).status == 204
         except RelayUnavailable as exc:
             reason = exc.message
-    assert "certificate is not trusted" in reason
+    assert "certificate is not trusted" in reason or "no trusted certificates" in reason
     return False
 
 

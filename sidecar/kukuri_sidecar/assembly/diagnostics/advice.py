@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kukuri_sidecar.net.obstacles import REMEDIES, Obstacle
+from kukuri_sidecar.net.obstacles import OWN_AUTHORITY, REMEDIES, Obstacle
 
 ADVICE = {
     "offline": "This machine has no network. Connect it to a network, then try again.",
@@ -15,8 +15,7 @@ ADVICE = {
     "in its firewall, or use another network. A relay works without UDP, and a topic's name then finds "
     "members through the pkarr relays, if `rendezvous.pkarr` allows that.",
     "captive_portal": "The network answers in place of the servers: it wants a login, or a proxy looks into "
-    "connections. Open any web page in a browser and sign in. If your organisation has a certificate "
-    "authority of its own, add it to the trust store of the system.",
+    f"connections. Open any web page in a browser and sign in. {OWN_AUTHORITY}",
     **{one.name.lower(): f"{one[0].upper()}{one[1:]}. {REMEDIES[one]}" for one in Obstacle},
     "use_invitation": "Without the DHT, a topic's name finds members on other networks only through a "
     "pkarr relay. Set `rendezvous.pkarr` to true, or ask a member for an invitation or a ticket, and join by "

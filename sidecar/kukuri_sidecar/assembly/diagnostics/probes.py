@@ -45,7 +45,7 @@ from kukuri_sidecar.net.dns import look_up_txt
 from kukuri_sidecar.net.hosts import resolve_host
 from kukuri_sidecar.net.http import HttpAnswer, HttpClient
 from kukuri_sidecar.net.name_servers import system_servers
-from kukuri_sidecar.net.obstacles import RELAY_ANSWERS, Obstacle, obstacle_of
+from kukuri_sidecar.net.obstacles import CONNECTION_REFUSED, RELAY_ANSWERS, Obstacle, obstacle_of
 from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.net.udp import MAX_DATAGRAM_BYTES
@@ -234,14 +234,7 @@ async def _ask_relay(url: str, proxy_url: str | None, node: ProbeContext) -> Rel
     except TimeoutError:
         return Relay(Reach.SILENT)
     except RelayUnavailable as exc:
-        reason = str(exc.details["reason"]).lower()
-        obstacle = obstacle_of(reason)
-        if obstacle not in (None, Obstacle.CERTIFICATE):
-            return Relay(Reach.SILENT, obstacle=obstacle)
-        if "certificate" not in reason:
-            return Relay(Reach.REFUSED if "refused" in reason else Reach.SILENT)
-        is_date = "expired" in reason or "not yet valid" in reason
-        return Relay(Reach.ODD, certificate="date" if is_date else "untrusted")
+        return _failed_relay(str(exc.details["reason"]))
     finally:
         with anyio.CancelScope(shield=True):
             await client.close()
@@ -252,6 +245,17 @@ async def _ask_relay(url: str, proxy_url: str | None, node: ProbeContext) -> Rel
         return Relay(Reach.ODD, ahead_s, is_portal=True)
     is_relay = answer.status < HTTPStatus.INTERNAL_SERVER_ERROR
     return Relay(Reach.ANSWERED if is_relay else Reach.ODD, ahead_s)
+
+
+def _failed_relay(reason: str) -> Relay:
+    match obstacle := obstacle_of(reason):
+        case Obstacle.CERTIFICATE:
+            return Relay(Reach.ODD, certificate="untrusted")
+        case Obstacle.CERTIFICATE_DATE:
+            return Relay(Reach.ODD, certificate="date")
+        case Obstacle.NO_CERTIFICATES:  # The server has taken the connection.
+            return Relay(Reach.ODD, obstacle=obstacle)
+    return Relay(Reach.REFUSED if reason == CONNECTION_REFUSED else Reach.SILENT, obstacle=obstacle)
 
 
 async def _has_login_page(url: str) -> bool:
