@@ -12,7 +12,6 @@ from kukuri_sidecar.terminal.host import Host, RpcError, SidecarGone
 
 # Sockets on loopback do not make a firewall ask the user.
 _CONFIG = {
-    "offline": True,
     "net": {"bind_v4": "127.0.0.1:0", "bind_v6": None},
     "dht": {"bootstrap_nodes": []},
     "dns": {"origins": []},
@@ -24,7 +23,7 @@ _CONTENT = b"selftest"
 
 
 def why_it_fails() -> str | None:
-    """Store a message, a value and a file in a temporary profile, offline, and back it up."""
+    """Store a message, a value and a file in a temporary profile, back it up, and connect on loopback."""
     for name in list(os.environ):
         if name.strip().upper().startswith(ENV_PREFIX):  # It would overrule our configuration.
             del os.environ[name]
@@ -33,11 +32,25 @@ def why_it_fails() -> str | None:
             host = Host()
             try:
                 with host:
-                    return _use(host, Path(folder).resolve())
+                    return _use(host, Path(folder).resolve()) or _connect(host)
             except (RpcError, SidecarGone) as exc:
                 return "\n".join([str(exc), *host.last_log_lines()])
     except OSError as exc:
         return f"cannot run a sidecar in a temporary folder (TMPDIR chooses its place): {exc}"
+
+
+def _connect(host: Host) -> str | None:
+    """Only a handshake shows that the bundled OpenSSL has all that QUIC needs."""
+    with Host() as other:
+        other.call("initialize", api_version=1, ephemeral=True, config=_CONFIG)
+        info = other.call("node.info")
+        try:
+            host.call("peer.connect", peer=f"{info['endpoint_id']}@{info['addresses'][0]['address']}")
+        except RpcError as exc:
+            return "\n".join(
+                [f"no connection on loopback: {exc}", *host.last_log_lines(), *other.last_log_lines()]
+            )
+    return None
 
 
 def _use(host: Host, folder: Path) -> str | None:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from math import inf
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import StorageError, UdpBlocked
 from kukuri_sidecar.figures import DhtFigures, Overall, State, TopicHealth
@@ -62,6 +63,7 @@ class Facts(Struct, frozen=True):
     udp: Udp = Udp.UNKNOWN
     is_udp_shut_here: bool = False  # True if a firewall on this machine, not the network, blocks UDP.
     has_narrow_path: bool = False
+    has_hybrid_exchange: bool = True
     datagrams_sent: int = 0
     datagrams_refused: int = 0  # Counts datagrams that our own operating system refused to send.
     datagrams_received: int = 0
@@ -231,7 +233,7 @@ def judge(facts: Facts, times: _Times, now: float) -> dict[str, HealthVerdict]:
         "relay": _relay(facts.relay),
         "local": _local(facts, times, now),
         "udp": _udp(facts, times, now),
-        "peers": _peers(facts, times, now),
+        "peers": _with_key_exchange(_peers(facts, times, now), facts),
         "topics": _topics(facts, times, now),
         "messages": _messages(facts, times, now),
         "storage": _storage(facts),
@@ -355,6 +357,12 @@ def _peers(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     if facts.dials_failed > times.failures_before:
         return HealthVerdict("failed", "nobody can be reached", facts.dial_error)
     return HealthVerdict("degraded", "nobody was found yet", "no_addresses")
+
+
+def _with_key_exchange(verdict: HealthVerdict, facts: Facts) -> HealthVerdict:
+    """The state stays, as connections work and no user could mend this."""
+    lack = "no post-quantum key exchange, as this build has an OpenSSL older than 3.5"
+    return verdict if facts.has_hybrid_exchange else replace(verdict, detail=f"{verdict.detail}; {lack}")
 
 
 def _topics(facts: Facts, times: _Times, now: float) -> HealthVerdict:

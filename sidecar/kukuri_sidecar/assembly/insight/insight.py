@@ -47,6 +47,7 @@ from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.latencies import Latencies
+from kukuri_sidecar.proto.quic.rpk import has_hybrid
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.rooms.blobs.counters import HASHED
 from kukuri_sidecar.rooms.signals.service import Signals
@@ -246,6 +247,7 @@ class Insight(Service):
             datagrams_sent=udp.sent,
             datagrams_refused=udp.send_failed,
             udp=services.udp.udp,
+            has_hybrid_exchange=has_hybrid(),
             has_narrow_path=services.peers.narrow_paths.is_found(),
             is_udp_shut_here=services.udp.is_local,
             datagrams_received=udp.received,
