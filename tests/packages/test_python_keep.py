@@ -1,14 +1,17 @@
 """The Python client starts its sidecar again, and the program hardly notices."""
 
 import os
+import shutil
 import signal
 import sys
 import threading
 from collections.abc import Callable
 from typing import Any
 
+import anyio
 import pytest
 from kukuri_client import KeptSidecar, RpcError, Sidecar, SidecarExit
+from kukuri_client.aio.client import AsyncSidecar
 
 from peers.sidecar import ROOT
 
@@ -28,6 +31,33 @@ def kill(sidecar: KeptSidecar) -> int:
     assert sidecar.pid
     os.kill(sidecar.pid, KILL)
     return sidecar.pid
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_relative_paths_mean_the_same_after_a_change_of_folder(is_async, tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(ROOT / "packages")
+    command = [os.path.relpath(shutil.which("node")), "node/testing/fake_sidecar.mjs"]
+
+    def die_elsewhere(sidecar) -> None:
+        (deep := tmp_path / "a/b/c").mkdir(parents=True)
+        monkeypatch.chdir(deep)
+        kill(sidecar)
+
+    async def asynchronously() -> None:
+        died = anyio.Event()
+        options = {"first_pause_s": 0.01, "on_down": lambda *_: died.set()}
+        async with AsyncSidecar.keep(lambda _: anyio.lowlevel.checkpoint(), command, **options) as sidecar:
+            die_elsewhere(sidecar)
+            await died.wait()
+            assert await sidecar.call("echo", n=1) == {"n": 1}
+
+    if is_async:
+        return anyio.run(asynchronously)
+    died = threading.Event()
+    with Sidecar.keep(nothing, command, first_pause_s=0.01, on_down=lambda *_: died.set()) as sidecar:
+        die_elsewhere(sidecar)
+        assert died.wait(PATIENCE_S)
+        assert sidecar.call("echo", n=1) == {"n": 1}
 
 
 def test_after_a_death_calls_wait_for_the_next_process_and_loops_go_on() -> None:

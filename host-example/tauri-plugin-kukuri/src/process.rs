@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use process_wrap::tokio::{ChildWrapper, CommandWrap, KillOnDrop};
+use process_wrap::tokio::{ChildWrapper, CommandWrap};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -88,8 +88,7 @@ impl Process {
             #[cfg(unix)]
             inherit_stdio_only(command);
         });
-        // Whatever it starts ends with it, on Windows also when this app crashes.
-        command.wrap(KillOnDrop);
+        // Only the last step of `close` kills the group: after any other end of this app, it saves and ends by itself.
         #[cfg(unix)]
         command.wrap(process_wrap::tokio::ProcessGroup::leader());
         #[cfg(windows)]

@@ -6,6 +6,8 @@ mod calls;
 mod config_file;
 #[path = "sidecar/deny.rs"]
 mod deny;
+#[path = "sidecar/dying.rs"]
+mod dying;
 #[path = "sidecar/feeds.rs"]
 mod feeds;
 #[cfg(target_os = "linux")]

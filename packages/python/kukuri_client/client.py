@@ -40,6 +40,7 @@ class Sidecar:
         args: Args = (),
         env: dict[str, str] | None = None,
         log: Log | None = None,
+        _origin: launch.Origin | None = None,
     ) -> None:
         """Start ``command``, or the program that ``find_sidecar`` finds, with the further arguments ``args``.
 
@@ -47,10 +48,11 @@ class Sidecar:
         The function must not raise, and in the async client it must not block either.
         """
         require_types(command=command, args=args, env=env, log=log)
-        line = launch.arguments(command, args)
+        origin = _origin or launch.Origin()
+        line = origin.line(command, args)
         self._found = None if command else line[0]
         options = launch.options(launch.with_sigterm_grace(env), log)
-        self._process: subprocess.Popen[bytes] = subprocess.Popen(line, **options)
+        self._process: subprocess.Popen[bytes] = subprocess.Popen(line, cwd=origin.folder, **options)
         self._owner = Owner()
         self._owner.claim()
         keep_from_children(self._process)
@@ -81,7 +83,8 @@ class Sidecar:
         The pause doubles, up to 30 s. What ``config.set`` and ``node.set_offline`` have changed is merged
         into each later ``initialize``, which raises SidecarTooOld if the program is older than this client.
         """
-        return KeptSidecar(lambda: cls(command, args=args, env=env, log=log), prepare, on_down, first_pause_s)
+        spawn = partial(cls, command, args=args, env=env, log=log, _origin=launch.Origin())
+        return KeptSidecar(spawn, prepare, on_down, first_pause_s)
 
     @property
     def pid(self) -> int:

@@ -26,10 +26,38 @@ Args = Sequence[Union[str, "os.PathLike[str]"]]
 
 def arguments(command: Command | None, args: Args = ()) -> list[str]:
     """Return ``args`` after a path, a whole command, or by default the program that is found."""
-    command = command or find_sidecar()
+    command = command or os.path.abspath(find_sidecar())
     line = [os.fspath(command)] if isinstance(command, (str, os.PathLike)) else list(command)
     require_executable(line[0])
     return line + [os.fspath(one) for one in args]
+
+
+class Origin:
+    """Remembers where the first process was started, so that relative paths mean the same at a restart."""
+
+    def __init__(self) -> None:
+        self._line: list[str] = []
+        self._folder = _working_folder()
+
+    def line(self, command: Command | None, args: Args) -> list[str]:
+        """Return the program and its arguments. Only the first start looks for the program."""
+        if not self._line:
+            program, *rest = arguments(command, args)
+            self._line = [os.path.abspath(program) if os.path.dirname(program) else program, *rest]
+        return self._line
+
+    @property
+    def folder(self) -> str | None:
+        """The folder to start in, if the application has left it and it can still be entered."""
+        folder = self._folder
+        return folder if folder and folder != _working_folder() and os.access(folder, os.X_OK) else None
+
+
+def _working_folder() -> str | None:
+    try:
+        return os.getcwd()
+    except OSError:  # It has been deleted.
+        return None
 
 
 def command_for(params: Mapping[str, object], command: Command | None) -> Command | None:

@@ -41,10 +41,12 @@ class AsyncSidecar:
         args: Args = (),
         env: dict[str, str] | None = None,
         log: logs.Log | None = None,
+        _origin: launch.Origin | None = None,
     ) -> None:
         require_types(command=command, args=args, env=env, log=log)
         self._command, self._args, self._env, self._log = command, args, env, log
         self._found: str | None = None
+        self._origin = _origin or launch.Origin()
         self._owner = Owner()
         self._started: Process | None = None
         self._outbox: deque[bytes | None] = deque()  # None closes the sidecar's stdin
@@ -66,9 +68,8 @@ class AsyncSidecar:
         first_pause_s: float = FIRST_PAUSE_S,
     ) -> AsyncKeptSidecar:
         """As ``kukuri_client.Sidecar.keep``. ``prepare`` is async, and ``on_down`` may be."""
-        return AsyncKeptSidecar(
-            lambda: cls(command, args=args, env=env, log=log), prepare, on_down, first_pause_s
-        )
+        spawn = partial(cls, command, args=args, env=env, log=log, _origin=launch.Origin())
+        return AsyncKeptSidecar(spawn, prepare, on_down, first_pause_s)
 
     async def __aenter__(self) -> AsyncSidecar:
         async with AsyncExitStack() as stack:
@@ -170,9 +171,9 @@ class AsyncSidecar:
         await checkpoint_if_cancelled()
         with anyio.CancelScope(shield=True):
             options = launch.options(launch.with_sigterm_grace(self._env), self._log)
-            line = launch.arguments(self._command, self._args)
+            line = self._origin.line(self._command, self._args)
             self._found = None if self._command else line[0]
-            self._started = await anyio.open_process(line, **options)
+            self._started = await anyio.open_process(line, cwd=self._origin.folder, **options)
         for serve in (self._read, self._write, self._read_log):
             # The tasks are shielded, because `close` needs the pipes after the application is cancelled.
             self._pumps.append(anyio.CancelScope(shield=True))

@@ -1,0 +1,37 @@
+/** Remembers where the first process was started, so that relative paths mean the same at a restart. */
+const runtime = require("./runtime.cjs");
+
+class Origin {
+  #line;
+  #folder = workingFolder();
+
+  /** The program and its arguments. Only the first start asks `find`. */
+  line(find) {
+    if (!this.#line) {
+      const [program, ...rest] = find();
+      const isName = runtime.path.basename(program) === program; // PATH leads to it
+      this.#line = [isName ? program : runtime.path.resolve(program), ...rest];
+    }
+    return this.#line;
+  }
+
+  /** The folder to start in, if the app has left it and it can still be entered. */
+  get folder() {
+    try {
+      runtime.fs.accessSync(this.#folder, runtime.fs.constants.X_OK);
+      return this.#folder === workingFolder() ? undefined : this.#folder;
+    } catch {
+      return undefined;
+    }
+  }
+}
+
+function workingFolder() {
+  try {
+    return process.cwd();
+  } catch {
+    return undefined; // it has been deleted
+  }
+}
+
+module.exports = { Origin };
