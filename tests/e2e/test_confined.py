@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import anyio
 import pytest
 
 from kukuri_sidecar.node.storage.location import folder_name
@@ -77,6 +78,59 @@ def test_a_command_names_the_option_of_an_unusable_folder(words: str, tmp_path: 
     assert "Permission denied. Check `data_dir` or `--data-dir`" in " ".join(
         (done.stdout + done.stderr).split()
     )
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Path:
+    (home := tmp_path / "ada").mkdir()
+    os.chown(home, 54321, 54321)
+    return home
+
+
+async def start_of(name: str, prefix: list[str], home: Path, **more: str) -> str:
+    """Return the error with which an app starts in that home folder, if any."""
+    async with sidecar(prefix=[*prefix, "env", "-u", "XDG_DATA_HOME", f"HOME={home}"]) as host:
+        try:
+            await host.call("initialize", **START | {"client": {"name": name}} | more)
+        except RpcError as error:
+            return str(error)
+    return ""
+
+
+@pytest.mark.needs("root", "setpriv")
+async def test_a_first_start_under_sudo_takes_only_that_apps_folder(home: Path) -> None:
+    assert await start_of("bot", [], home) == ""
+    assert await start_of("chess", STRANGER, home) == ""
+    assert f" ~/.local/share/{FOLDER} belongs to root" in await start_of("bot", STRANGER, home)
+    assert await start_of("bot", [], home) == ""
+
+
+@pytest.mark.needs("root", "setpriv")
+async def test_a_folder_that_sudo_has_left_to_root_is_named_and_the_advice_helps(home: Path) -> None:
+    (home / ".local/share/kukuri-sidecar-apps").mkdir(parents=True)
+    said = await start_of("bot", STRANGER, home)
+    assert " ~/.local belongs to root" in said
+    assert "sudo chown -R" in said
+    assert "ada" not in said
+    assert "belongs to root" in await start_of("bot", STRANGER, home, data_dir=str(home / ".local/bot"))
+    await anyio.run_process(["chown", "-R", "54321", home / ".local"])
+    assert await start_of("bot", STRANGER, home) == ""
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        *(f"{one} --data-dir me" for one in ("chat garden", "watch", "doctor", "rooms")),
+        *("serve keeper --topic garden --data-dir me", "backup me.backup --data-dir me"),
+        *("restore me.backup --data-dir me", "send picture.png"),
+    ],
+)
+@pytest.mark.skipif(sys.platform == "win32", reason="it deletes no working folder")
+def test_a_relative_path_in_a_deleted_folder_is_refused_in_one_line(words: str, tmp_path: Path) -> None:
+    (gone := tmp_path / "gone").mkdir()
+    done = run(["sh", "-c", 'cd "$0" && rmdir "$0" && exec "$@"', str(gone)], *words.split())
+    assert (done.returncode, len(done.stderr.splitlines())) == (2, 1), done.stderr
+    assert "the current folder has been deleted" in done.stderr
 
 
 @pytest.mark.net

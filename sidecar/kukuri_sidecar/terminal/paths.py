@@ -1,4 +1,4 @@
-"""The paths of ``send`` and ``receive``. JSON cannot carry one that is not UTF-8, so it gets a link."""
+"""The paths that commands are given. JSON cannot carry one that is not UTF-8, so it gets a link."""
 
 from __future__ import annotations
 
@@ -13,8 +13,18 @@ from kukuri_sidecar.wire.collection import as_text
 
 
 def absolute(path: str) -> Path:
-    """Return the path without ``~`` and ``..``."""
-    return Path(os.path.abspath(os.path.expanduser(path)))
+    """Return the path without ``~`` and ``..``. Raises UnusableInput."""
+    return Path(os.path.abspath(anchored(os.path.expanduser(path))))
+
+
+def anchored(path: str) -> Path:
+    """Return the path from the root, as it was typed. Raises UnusableInput."""
+    try:
+        return Path(path).absolute()
+    except FileNotFoundError:
+        raise UnusableInput(
+            "the current folder has been deleted: change to another, or give an absolute path"
+        ) from None
 
 
 def is_text(path: Path | str) -> bool:

@@ -11,6 +11,7 @@ from kukuri_sidecar import __version__
 from kukuri_sidecar.node.storage.location import why_no_profile
 from kukuri_sidecar.terminal.decoding import UNDECODED, UnusableInput, checked_text
 from kukuri_sidecar.terminal.host import Host, Json
+from kukuri_sidecar.terminal.paths import anchored
 from kukuri_sidecar.terminal.screen import warn
 from kukuri_sidecar.wire.account_secret import reveals_secret
 from kukuri_sidecar.wire.pasted import clean_id
@@ -75,7 +76,7 @@ def profile_path(data_dir: str) -> str:
     """Return the absolute path of ``--data-dir``. Raises UnusableInput if it cannot be a profile."""
     if not data_dir:
         raise UnusableInput("--data-dir is empty; name a folder")
-    path = str(Path(data_dir).resolve())
+    path = str(anchored(data_dir).resolve())
     # Reject a path that is not valid UTF-8. JSON cannot carry it, and re-encoding it would name a different
     # folder.
     if UNDECODED.search(path):

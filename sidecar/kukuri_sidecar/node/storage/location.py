@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.storage.other_users import left_to_root, make_for_owner
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.wire.hashes import content_hash
 
@@ -51,6 +52,12 @@ def naming(folder: Path, *, is_default: bool) -> Iterator[None]:
         if is_default:
             advice = (
                 f"The default folder is {_shown(folder)}: make it writable, or pass another as `data_dir`"
+            )
+        if taken := left_to_root(Path(exc.__cause__.filename or folder)):
+            place = _shown(taken) if is_default else "It or a folder above it"
+            advice = (
+                f"{place} belongs to root, as after a start with sudo: take that folder back with "
+                "`sudo chown -R $USER`, or pass another as `data_dir`"
             )
         raise StorageError(f"{exc.message}. {advice}", operation="open") from exc.__cause__
 
@@ -109,6 +116,7 @@ def why_no_profile(folder: Path) -> str | None:
 
 
 def _open(default: Path, storage_key: bytes | None) -> Profile:
+    make_for_owner(default.parent)
     with naming(default, is_default=True):
         return Profile.open(default, storage_key)
 
@@ -120,7 +128,8 @@ def _shown(default: Path) -> str:
         if os.path.isabs(base) and default.is_relative_to(base):
             is_root = Path(base) == Path(default.anchor)
             return str(default if is_root else name / default.relative_to(base))
-    return f"{default.relative_to(legacy_folder().parent)} in the user's data directory"
+    home = legacy_folder().parent
+    return f"{os.path.relpath(default, home)} in the user's data directory"
 
 
 def _own_folder(client_name: str) -> Path:
