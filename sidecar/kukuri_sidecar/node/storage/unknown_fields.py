@@ -23,7 +23,9 @@ def strangers(raw: Json, known: object) -> dict[str, Json]:
     fields = known.__struct_fields__
     out = {name: value for name, value in raw.items() if name not in fields}
     for field in fields:
-        inner, value = raw.get(field), getattr(known, field)
+        if not isinstance(inner := raw.get(field), (dict, list)):
+            continue
+        value = getattr(known, field)
         found = strangers(inner, value)
         if isinstance(value, list) and isinstance(inner, list):
             pairs = ((_id(entry), strangers(old, entry)) for old, entry in zip(inner, value, strict=True))

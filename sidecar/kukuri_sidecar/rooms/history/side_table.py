@@ -8,6 +8,7 @@ from kukuri_sidecar.node.storage.sqlite_library import Connection
 from kukuri_sidecar.rooms.replication.sums import Query
 
 Changes = dict[bytes, bytes | None]
+FEW_ROWS = 16  # Ours: enough for a usual room, of which a start would otherwise open the file twice.
 
 
 class SideTable:
@@ -18,15 +19,21 @@ class SideTable:
         self.unsaved: Changes = {}
         self._query = query
         self._exists = False
+        self._few: Changes | None = None  # All of a small table, from ``load`` until it changes.
 
     def load(self) -> None:
         """Look at the file, which a repair may have replaced."""
         self._exists = bool(self._query("SELECT 1 FROM sqlite_master WHERE name = ?", (self.name,)))
+        rows = self._query(f"SELECT key, value FROM {self.name} LIMIT {FEW_ROWS}", ()) if self._exists else []
+        is_sound = all(isinstance(one, bytes) for row in rows for one in row)
+        self._few = {key: value for key, value in rows} if 0 < len(rows) < FEW_ROWS and is_sound else None
 
     def get(self, key: bytes) -> bytes | None:
         """Return a value."""
         if key in self.unsaved or not self._exists:
             return self.unsaved.get(key)
+        if self._few:
+            return self._few.get(key)
         found = self._query(f"SELECT value FROM {self.name} WHERE key = ?", (key,))
         return found[0][0] if found and isinstance(found[0][0], bytes) else None
 
@@ -34,7 +41,7 @@ class SideTable:
         """Return the rest of some keys that begin with a prefix, which ends in a slash."""
         read = f"SELECT key FROM {self.name} WHERE key > ? AND key < ? LIMIT ?"
         bounds = (prefix, prefix[:-1] + b"0", limit + len(self.unsaved))
-        saved: Changes = {key: b"" for (key,) in self._query(read, bounds)} if self._exists else {}
+        saved = self._few or ({key: b"" for (key,) in self._query(read, bounds)} if self._exists else {})
         keys = (key for key, value in (saved | self.unsaved).items() if value is not None)
         return [key[len(prefix) :] for key in keys if key.startswith(prefix)][:limit]
 
@@ -50,5 +57,5 @@ class SideTable:
     def written(self, changes: Changes) -> None:
         """Note that these changes are committed."""
         if changes:
-            self._exists = True
+            self._exists, self._few = True, None
             self.unsaved = dict(one for one in self.unsaved.items() if one not in changes.items())
