@@ -58,7 +58,8 @@ class SignalsIn:
 
     def on(self, listener: Listener) -> Callable[[], None]:
         """Add a listener, and return a function that removes it."""
-        self.listeners[name := object()] = listener
+        name = object()
+        self.listeners[name] = listener
         for values in self.standing.values():
             for signal in values.values():
                 self._feed.offer(self, name, signal)
@@ -114,7 +115,8 @@ class SignalFeed:
 
     def update(self) -> Steps[None]:
         """Let the first room that is due begin or cease to listen."""
-        del self.due[one := next(iter(self.due))]
+        one = next(iter(self.due))
+        del self.due[one]
         is_wanted = bool(one.listeners) and not one.room.why_over
         if is_wanted == (self._listening.get(one.room.id) is one):
             return
