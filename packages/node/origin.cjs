@@ -9,8 +9,9 @@ class Origin {
   line(find) {
     if (!this.#line) {
       const [program, ...rest] = find();
-      const isName = runtime.path.basename(program) === program; // PATH leads to it
-      this.#line = [isName ? program : runtime.path.resolve(program), ...rest];
+      const { basename, isAbsolute, resolve } = runtime.path;
+      const isRelative = !isAbsolute(program) && basename(program) !== program; // PATH leads to a bare name
+      this.#line = [isRelative ? resolve(program) : program, ...rest];
     }
     return this.#line;
   }

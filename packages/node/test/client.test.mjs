@@ -171,7 +171,7 @@ test("close ends a sidecar that ignores everything", async (t) => {
   hurry(t);
   const sidecar = Sidecar.spawn({ command: [process.execPath, fake, "--stubborn"] });
   await sidecar.call("echo");
-  assert.deepEqual(await sidecar.close(), { code: null, signal: WINDOWS ? "SIGTERM" : "SIGKILL" });
+  assert.deepEqual(await sidecar.close(), { code: null, signal: "SIGKILL" });
 });
 
 test(

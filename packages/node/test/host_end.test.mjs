@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { test } from "node:test";
@@ -30,6 +30,7 @@ for (const end of ["exits", "is killed"]) {
     const pid = Number(await once(host.stdout, "data"));
     if (end === "is killed") host.kill("SIGKILL");
     await until(() => !runs(pid));
+    assert.equal(readFileSync(join(dataDir, "lock"), "utf8"), "", "a killed sidecar leaves its pid, and may have saved by luck");
 
     const node = await Kukuri.open({ app: "test", dataDir, config, command, env });
     t.after(() => node.close().then(() => rmSync(dataDir, { recursive: true })));

@@ -1,6 +1,7 @@
 //! An app that dies without closing the plugin.
 
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tauri::async_runtime::block_on;
@@ -40,6 +41,13 @@ fn the_sidecar_saves_and_ends_when_its_app_dies() {
     host.args(["--exact", "--ignored", "--nocapture", "dying::a_host_writes_and_dies"]);
     let said = String::from_utf8(host.env(HOST_PROFILE, &profile).output().unwrap().stdout).unwrap();
     let topic = said.lines().find_map(|line| line.strip_prefix("written in ")).expect(&said);
+
+    // A killed sidecar may have saved by luck, but only one that ends by itself takes its pid out of the lock.
+    let began = Instant::now();
+    while std::fs::metadata(profile.join("lock")).unwrap().len() > 0 {
+        assert!(began.elapsed() < super::PATIENCE, "the sidecar has not ended by itself");
+        std::thread::sleep(Duration::from_millis(20));
+    }
 
     // A sidecar that had stayed would keep the profile locked.
     let app = app_in(profile.clone());
