@@ -93,11 +93,14 @@ async def test_a_repair_waits_for_room_on_the_disk(disk):
         assert await succeeds(lambda: entries(host, topic)) == before
 
 
-async def test_a_mirror_erases_a_ticket_after_a_retraction_and_a_leave(tmp_path):
+async def test_a_mirror_erases_a_ticket_after_a_retraction_and_a_leave(tmp_path, tmp_path_factory):
     def holds(file):
         return any(file["ticket"].encode() in path.read_bytes() for path in tmp_path.glob("room-files.*"))
 
-    async with node() as ada, node(data_dir=str(tmp_path)) as mirror:
+    async with (
+        node(data_dir=str(tmp_path_factory.mktemp("ada"))) as ada,
+        node(data_dir=str(tmp_path)) as mirror,
+    ):
         topic = await room(ada, key_hex=KEY_HEX, remember=False)
         await mirror.call("topic.join", invitation=await invite(ada, topic), mirror={})
         first, second = await share(ada, topic, b"one"), await share(ada, topic, b"two")

@@ -31,6 +31,7 @@ TEXTS = {
     "local.interfaces": ["lo"],
     "relay.urls": ["http://127.0.0.1:9/"],
     "relay.token": "secret",
+    "gossip.mode": "raw",
     "rendezvous.schemes": ["tracker"],
     "rendezvous.pkarr": True,
     "log.modules": ["node.topics=debug"],

@@ -235,8 +235,12 @@ async def test_two_topics_share_one_connection() -> None:
             assert states.count("connected") == 1
         await b.call("topic.leave", topic_id=two)
         await a.call("topic.leave", topic_id=two)
-        for host, peer in ((a, b), (b, a)):
-            await host.wait("peer.state", endpoint_id=peer.endpoint_id, state="disconnected")
+
+        async def has_ended() -> bool:  # Between the two leaves, `a` may have dialled again.
+            row = await peer_info(a, b.endpoint_id)
+            return row is None or row["state"] != "connected" or row["connected_ms"] != since
+
+        await until(has_ended, "end of the connection", 20)
 
 
 async def connected(host: Sidecar, peer: Sidecar) -> Json:

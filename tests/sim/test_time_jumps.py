@@ -150,6 +150,6 @@ async def test_a_group_does_not_spin_if_its_wait_for_a_keeper_ends_during_a_save
         group._pump(anyio.current_time())
         clock.jump(35)
         await machines.check_deadlines()
-        group.saver._appended(group.saver.saved, None)
+        group.saver._appended(group.saver.saved, group.saver._change, None)
         assert not group._exchange.awaits_keeper
         tasks.cancel_scope.cancel()

@@ -149,7 +149,7 @@ def test_a_doubt_is_settled_the_key_exported_and_the_last_admin_asked(tmp_path, 
             with terminal("chat", "family", "--group", *as_ann) as ann:
                 ann.until("is in doubt")
                 ask(ann, f"/confirm {cem_id[:10]}", "has joined the group")
-                ask(ann, f"/unlink {ann_id[:10]}", "last admin")
+                ask(ann, f"/unlink {ann_id[:10]}", "would lack an owner or admin")
                 assert "you were removed" not in ann.seen
                 ask(ann, "/export", f"keep this key secret{INVITATION}")
                 ask(ann, f"/unlink {ann_id[:10]}", "you were removed")

@@ -494,8 +494,8 @@ async def test_a_host_that_stops_reading(fields: tuple[str, ...]) -> None:
     async with sidecar(config=fast) as we, sidecar(config=fast) as they:
         with pytest.raises(RpcError):
             await we.call("topic.leave", topic_id=topic)
-        await we.join(topic)
-        await they.join(topic, we.address)
+        await we.join(topic, mode="auto")  # A signed topic would wait for its host instead of lagging.
+        await they.join(topic, we.address, mode="auto")
         await they.wait("topic.state", state="joined")
         os.kill(we.process.pid, signal.SIGSTOP)
         time.sleep(1.5)  # noqa: ASYNC251 - the process must miss its tick
