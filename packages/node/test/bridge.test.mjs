@@ -163,12 +163,14 @@ test("each permission grants its methods and no others", LIMIT, async () => {
 });
 
 test("making an owner needs its own permission besides that for roles", LIMIT, async () => {
-  const { id, person } = await host.create("owned");
+  const room = await host.create("owned");
+  const { id, person } = room;
   for (const [permissions, isGranted] of [[["groups"], false], [["owners"], false], [["groups", "owners"], true]]) {
     const { node } = await page({ permissions: ["default", ...permissions] });
     const made = node.call("group.set_role", { topic_id: id, endpoint_id: person, role: "owner" });
     await (isGranted ? made : assert.rejects(made, REFUSED));
   }
+  await room.leave({ discard: true });
 });
 
 test("invitations to groups and the removal of files need their own permissions", LIMIT, async () => {
