@@ -156,6 +156,9 @@ class Judge(Watcher):
 
     def opened(self, node: Node, peer: Node) -> None:
         require(peer.id in node.view.active, 3, f"{node} passes messages to {peer}, which is out")
+        # A flood is refused from all of its person's devices, and with it what they have built on it.
+        if self._has_flooded(peer.view, self.model.rights[node.view.active[peer.id]].person):
+            return
         if not peer.lies and node.id in node.met[peer].active and node.id in peer.view.active:
             require(
                 node.met[peer].all_ends <= node.view.names, 3, f"{node} hands over before it has heard {peer}"

@@ -18,7 +18,7 @@ FIRST |= {"earlier-owners": 38, "resigned-owners": 128}
 FIRST |= {"strangers-only-admit": 7, "missed-removals": 6, "referrals": 10}
 
 
-@pytest.mark.parametrize("seed", [*range(9), 18, 568, 2008])
+@pytest.mark.parametrize("seed", [*range(9), 18, 100, 568, 2008])
 def test_the_invariants_hold(seed):
     run(seed)
 
