@@ -25,8 +25,8 @@ class SideTable:
         """Look at the file, which a repair may have replaced."""
         self._exists = bool(self._query("SELECT 1 FROM sqlite_master WHERE name = ?", (self.name,)))
         rows = self._query(f"SELECT key, value FROM {self.name} LIMIT {FEW_ROWS}", ()) if self._exists else []
-        is_sound = all(isinstance(one, bytes) for row in rows for one in row)
-        self._few = {key: value for key, value in rows} if 0 < len(rows) < FEW_ROWS and is_sound else None
+        sound: Changes = {key: one for key, one in rows if isinstance(key, bytes) and isinstance(one, bytes)}
+        self._few = sound if len(sound) == len(rows) < FEW_ROWS else None
 
     def get(self, key: bytes) -> bytes | None:
         """Return a value."""
