@@ -10,26 +10,24 @@ from pathlib import Path
 
 def make_for_owner(folder: Path) -> None:
     """As root, make the missing folders of this path for the user in whose folder they lie."""
-    if sys.platform != "win32" and os.geteuid() == 0:
-        with suppress(OSError):  # Whoever then uses the folder reports what is wrong with it.
-            _make(folder)
-
-
-def _make(folder: Path) -> None:
-    assert sys.platform != "win32"  # noqa: S101 - makes mypy skip this function on Windows
-    existing = next(one for one in (folder, *folder.parents) if one.exists())
-    # That user could swap a folder for a link meanwhile, so each step goes by a descriptor.
-    parent = os.open(existing, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        owner = os.fstat(parent)
-        for name in folder.relative_to(existing).parts if owner.st_uid else ():
-            os.mkdir(name, dir_fd=parent)
-            made = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+    if sys.platform == "win32":
+        return
+    with suppress(OSError):  # Whoever then uses the folder reports what is wrong with it.
+        existing = next(one for one in (folder, *folder.parents) if one.exists())
+        if os.geteuid() != 0 or existing.stat().st_uid == 0:
+            return
+        # That user could swap a folder for a link meanwhile, so each step goes by a descriptor.
+        parent = os.open(existing, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            owner = os.fstat(parent)
+            for name in folder.relative_to(existing).parts:
+                os.mkdir(name, dir_fd=parent)
+                made = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+                os.close(parent)
+                parent = made
+                os.fchown(made, owner.st_uid, owner.st_gid)
+        finally:
             os.close(parent)
-            parent = made
-            os.fchown(made, owner.st_uid, owner.st_gid)
-    finally:
-        os.close(parent)
 
 
 def left_to_root(path: Path) -> Path | None:
