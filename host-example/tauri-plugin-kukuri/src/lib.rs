@@ -95,6 +95,8 @@ fn build<R: Runtime>(
         .setup(|app, api| {
             let Options { config, data_dir, ephemeral, program } =
                 options.or_else(|| api.config().clone()).unwrap_or_default();
+            // A restart must find it after the app has changed its working folder.
+            let program = program.map(|path| std::path::absolute(&path).unwrap_or(path));
             let data_dir = match data_dir {
                 Some(folder) => folder,
                 None => app.path().app_local_data_dir()?.join("kukuri"),

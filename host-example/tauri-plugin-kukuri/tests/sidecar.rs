@@ -333,9 +333,10 @@ fn a_profile_in_use_is_told_and_tried_again_when_asked() {
 
 #[test]
 fn a_program_that_is_not_there_is_named() {
-    let program = Some(PathBuf::from("/nowhere/kukuri-sidecar"));
+    let program = Some(PathBuf::from("nowhere/kukuri-sidecar"));
     let app = app(Options { program, ephemeral: true, ..Options::default() });
     let refused = block_on(app.kukuri().call::<Value>("ping", json!({}))).unwrap_err();
     assert_eq!(refused.kind, "sidecar_missing");
-    assert!(refused.message.contains("/nowhere/kukuri-sidecar"), "{refused}");
+    let anchored = std::env::current_dir().unwrap().join("nowhere").join("kukuri-sidecar");
+    assert!(refused.message.contains(anchored.to_str().unwrap()), "{refused}");
 }
