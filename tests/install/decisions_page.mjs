@@ -10,7 +10,7 @@ await withApp({ name: "decisions" }, async ({ open, nodeOf }) => {
   await ada.type("Your name", "Ada");
   const [garden] = await adaNode.remembered();
   for (const [node, name] of [[benNode, "Ben"], [eveNode, "Eve"]]) {
-    const room = await node.join(await garden.invite());
+    const room = await node.join(await garden.invite(), { names: true });
     await room.admitted();
     await room.setName(name);
     await room.synced({ sent: true });
