@@ -9,7 +9,7 @@ from sim.groups import notice, run
 # Seeds that show the rarer faults soon; `make sim-groups ARGS=--break` finds them anew.
 FIRST = {"admins-invite": 5, "signatures": 5, "quota": 19}
 FIRST |= {"epoch-after-ends": 3, "epoch-counts": 64, "epoch-bound-to-past": 61}
-FIRST |= {"missing-boxes": 25, "bad-boxes": 25, "chain": 92}
+FIRST |= {"missing-boxes": 25, "bad-boxes": 25, "chain": 886}
 FIRST |= {"recalls": 46, "strangers-listed": 20, "knocks": 83, "known-links": 102}
 FIRST |= {"strangers-heard": 20, "expiry": 4, "recalls-only-named": 7}
 FIRST |= {"recalls-linked": 7, "refusals": 7, "sent-for-recalled": 7}
