@@ -113,6 +113,8 @@ async def test_a_folder_that_sudo_has_left_to_root_is_named_and_the_advice_helps
     assert "sudo chown -R" in said
     assert "ada" not in said
     assert "belongs to root" in await start_of("bot", STRANGER, home, data_dir=str(home / ".local/bot"))
+    (home / ".local/file").touch()
+    assert "root" not in await start_of("bot", STRANGER, home, data_dir=str(home / ".local/file/bot"))
     await anyio.run_process(["chown", "-R", "54321", home / ".local"])
     assert await start_of("bot", STRANGER, home) == ""
 

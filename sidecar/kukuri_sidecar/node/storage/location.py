@@ -53,7 +53,8 @@ def naming(folder: Path, *, is_default: bool) -> Iterator[None]:
             advice = (
                 f"The default folder is {_shown(folder)}: make it writable, or pass another as `data_dir`"
             )
-        if taken := left_to_root(Path(exc.__cause__.filename or folder)):
+        cause = exc.__cause__
+        if isinstance(cause, PermissionError) and (taken := left_to_root(Path(cause.filename or folder))):
             place = _shown(taken) if is_default else "It or a folder above it"
             advice = (
                 f"{place} belongs to root, as after a start with sudo: take that folder back with "
