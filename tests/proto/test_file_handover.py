@@ -107,6 +107,32 @@ def test_all_members_are_asked_whether_they_have_a_file_before_one_is_asked_to_f
     assert (room.receipts, room.core.deadline) == ({(0, BEN): True}, inf)
 
 
+@table(
+    "members, fields, has_spares, first",
+    {
+        "the only member": ((BEN,), {}, True, "fetch"),
+        "another may have it": ((BEN, CEM), {}, True, "keep"),
+        "its receipt may be void": ((BEN,), {"member": BEN, "is_for_leave": True}, True, "keep"),
+        "somebody has opened it": ((BEN,), {"opened_by": CEM}, True, "keep"),
+        "a public topic": ((BEN,), {}, False, "keep"),
+    },
+)
+def test_the_first_question(members, fields, has_spares, first):
+    room = Room(takes, members=members)
+    room.has_spares = has_spares
+    room.put(0, **fields)
+    assert [kind for _, kind, _ in room.poll()] == [first]
+
+
+def test_a_keeper_without_files_is_asked_only_about_the_first_files_of_each_try():
+    room = Room(lambda peer, *rest: None if peer == KEEPER else takes(peer, *rest), keepers=(KEEPER,))
+    for first in (0, 100):
+        room.put(*range(first, first + 100), is_new=False)
+        room.core.stir(room.now)
+        asked = [peer for peer, _, _ in room.asked_in(10)]
+        assert (asked.count(KEEPER), asked.count(BEN), room.unsent) == (PARALLEL_OFFERS, 100, set())
+
+
 @pytest.mark.parametrize("is_served", [False, True])
 def test_a_promise_holds_while_data_flows(is_served):
     room = Room(lambda peer, *rest: Status.WANTED if peer == BEN else takes(peer, *rest), members=(BEN, CEM))
@@ -317,7 +343,7 @@ def test_what_follows_from_an_answer(peer, answers, kinds, outcome):
     left = iter(answers)
     room = Room(lambda *_: next(left), *([[peer], []] if peer == KEEPER else [[], [peer]]))
     room.has_spares = peer != CEM
-    room.put(0)
+    room.put(0, opened_by=None if peer == KEEPER else peer)  # Else the only member is asked to fetch at once.
     assert [kind for _, kind, _ in room.asked_in(1)] == kinds.split()
     if outcome == "receipt":
         assert (room.unsent, room.receipts) == (set(), {(0, peer): True})
@@ -404,7 +430,7 @@ def test_the_answers_that_end_a_receipt(peer, status, left):
     room = Room(None, *([[peer], []] if peer == KEEPER else [[], [peer]]))
     room.put(0, keeper=KEEPER)  # The keeper's oldest file is asked about in another way.
     room.put(1, member=BEN, keeper=KEEPER, is_for_leave=True, is_recent=False)
-    room.reply(room.poll()[peer, "status" if peer == KEEPER else "keep", 1], status)
+    room.reply(room.poll()[peer, {KEEPER: "status", BEN: "keep", CEM: "fetch"}[peer], 1], status)
     assert (room.file(1).member, room.file(1).keeper) == left
     assert room.core.changed == ({hash_of(1)} if None in left else set())
     assert room.core.take_changes() == [(hash_of(1), peer, peer == KEEPER, False)] * (None in left)
@@ -414,7 +440,7 @@ def test_the_answers_that_end_a_receipt(peer, status, left):
 @pytest.mark.parametrize("is_offered", [False, True], ids=["resting", "being offered"])
 def test_who_has_opened_a_file_is_asked_at_once_although_it_is_no_neighbour(is_offered):
     room = Room(lambda peer, *_: HELD if peer == CEM else DROPPED)
-    room.put(0)
+    room.put(0, opened_by=BEN)
     room.step() if is_offered else room.run(1)
     room.core.opened(hash_of(0), CEM, room.now)
     room.core.opened(hash_of(1), CEM, room.now)
@@ -451,7 +477,7 @@ def test_an_answer_from_before_a_leave_does_not_count_for_it():
     (earlier,) = room.poll().values()
     room.put(0, is_for_leave=True)
     room.reply(earlier, HELD)
-    assert list(room.poll()) == [(BEN, "keep", 0)]
+    assert list(room.poll()) == [(BEN, "fetch", 0)]
     room.reply(earlier, HELD)
     assert (room.unsent, room.poll(), room.core.deadline) == ({0}, {}, inf)
 

@@ -15,15 +15,19 @@ from kukuri_sidecar.rooms.blobs.store import Store
 from kukuri_sidecar.wire.ids import BlobHash
 
 
-def flush(store: Store, blob_hash: BlobHash) -> None:
-    """Flush the data, the tree and the record, with their names. Raises SourceChanged and OSError."""
+def flush(store: Store, blob_hash: BlobHash, is_new: bool = False) -> None:
+    """Flush the data, the tree and the record, with their names. Raises SourceChanged and OSError.
+
+    A blob ``is_new`` if this process has taken it into the store, which has flushed its data and its tree.
+    """
     if (folder := store.folders.held.get(blob_hash)) and (place := store.intact_folder(folder)):
         files, folders = _files_of(folder, place), _folders_of(folder, place)
         flushed = folder.flushed_files(place)
     elif not folder and (held := store.intact(blob_hash)):
         record = store.directory.file(f"{blob_hash.hex()}.json")
         trees = [record.with_suffix(TREE_SUFFIX)] if store.has_tree(blob_hash) else []
-        files, folders = iter([data := store.path_of(blob_hash, held), *trees, record]), []
+        data = store.path_of(blob_hash, held)
+        files, folders = iter([record] if is_new and held.path is None else [data, *trees, record]), []
         # The store flushes its data as it takes it, and on Windows the record's flush also saves that name.
         flushed = {data} if held.path is None or held.files[0] in held.flushed else set()
     else:

@@ -70,7 +70,7 @@ def trash_of(room: References, kind: PinKind) -> bytes:
 
 def pinned(store: Store, topic: str) -> list[BlobHash]:
     """Return all files that have a pin in a topic, whole or not."""
-    whole = [one for one, held in store.records() if held.has(topic)]
+    whole = [one for one, _ in store.records(topic)]
     return [*whole, *(one for one, pin in store.partial_pins() if pin.topic == topic)]
 
 

@@ -150,10 +150,14 @@ class Following:
                 await anyio.sleep(STEP_PAUSE_S)
         return False
 
+    def mentions_of(self, topic: Topic) -> Mentions:
+        """Return a topic's rows in the index, which lag behind unless it is followed."""
+        return Mentions(self._index, topic.topic_id + topic.access.name.encode())
+
     def _room(self, topic: Topic) -> References:
         topic_id = topic.topic_id
         if topic_id not in self.rooms:
-            mentions = Mentions(self._index, topic_id + topic.access.name.encode())
+            mentions = self.mentions_of(topic)
             self.rooms[topic_id] = References(topic, self._groups, mentions, partial(self.wake, topic_id))
         self.wake(topic_id)
         (room := self.rooms[topic_id]).attach()

@@ -140,8 +140,9 @@ class GarbageCollector:
         topic, now = room.topic, anyio.current_time()
         is_freed = topic.settings.free_files == "expired"
         if is_all:
+            topic_hex = topic.topic_id.hex()
             is_freed |= bool(agenda.cached_trash) or any(
-                held.has(topic.topic_id.hex(), PinKind.SPARE) for _, held in self._store.records()
+                held.has(topic_hex, PinKind.SPARE) for _, held in self._store.records(topic_hex)
             )
         if not (is_freed and room.is_saved):
             return inf

@@ -11,6 +11,7 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.file_handover import REFUSALS, REFUSALS_PER_S
 from kukuri_sidecar.rooms.room_files import stakes
+from kukuri_sidecar.rooms.room_files.asking_turns import AskingTurns
 from kukuri_sidecar.rooms.room_files.following import CATCH_UP_S, Following
 from kukuri_sidecar.rooms.room_files.handover import RoomHandover, Shared
 from kukuri_sidecar.rooms.room_files.references import References
@@ -35,7 +36,7 @@ class Handovers:
         self.rooms: dict[TopicId, Followed] = {}
         self._site, self._following, self._tasks = site, following, tasks
         self._store = site.blobs.transfers.store
-        self._shared = Shared(tasks, TokenBucket(REFUSALS_PER_S, REFUSALS), anyio.Lock())
+        self._shared = Shared(AskingTurns(tasks), TokenBucket(REFUSALS_PER_S, REFUSALS), anyio.Lock())
         self._spares = Spares(site, tasks)
         site.blobs.transfers.uploads.on_served.connect(self._served)
 

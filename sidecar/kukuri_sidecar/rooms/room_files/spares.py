@@ -163,13 +163,15 @@ class Spares:
 
     async def _run(self, job: _Job, size: int | None) -> None:
         try:
-            is_whole = await to_thread.run_sync(self._transfers.store.is_whole, job.hash)
+            store = self._transfers.store
+            is_new = not store.has(job.hash)
+            is_whole = not is_new and await to_thread.run_sync(store.is_whole, job.hash)
             if is_whole and (held := self._held(job)):
                 is_held = await self._keep(job, held)
             else:
                 is_held = size is not None and await self._fetch(job, size)
             if is_held:
-                await self._transfers.flush(job.hash)
+                await self._transfers.flush(job.hash, is_new=is_new)
             job.status = Status.HELD if is_held else Status.DROPPED
         except SidecarError as exc:
             job.status = Status.DROPPED if isinstance(exc, DiskFull | LimitReached) else Status.UNKNOWN

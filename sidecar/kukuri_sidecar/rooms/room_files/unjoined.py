@@ -29,7 +29,9 @@ async def has_last_copy(index: Index, store: Store, topic_id: TopicId, stores: S
     """Return whether a file would be lost, or the index cannot tell."""
     topic, access = topic_id.hex(), stores.access
     held = {
-        one: record for one, record in store.records() if is_at_stake(record, topic, access, is_added=True)
+        one: record
+        for one, record in store.records(topic)
+        if is_at_stake(record, topic, access, is_added=True)
     }
     if not held:
         return False
