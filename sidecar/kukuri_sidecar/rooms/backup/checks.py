@@ -105,7 +105,7 @@ class Findings:
             self.unreadable[exc.name] = exc.reason
 
     def _name(self, path: Path) -> str:
-        return path.relative_to(self._folder).as_posix()
+        return "/".join(path.parts[len(self._folder.parts) :])
 
     def _settings(self, path: Path) -> bool:
         data = unseal(self._storage_key, path.name, path.read_bytes())
@@ -171,8 +171,8 @@ class Findings:
 
     def _stored(self, path: Path) -> bool:
         path.open("rb").close()  # Else each unreadable file that no check reads would restart the writing.
-        self.tally.add_stored(self._name(path), path.read_bytes)
-        match path.relative_to(self._folder).parts:
+        self.tally.add_stored(name := self._name(path), path.read_bytes)
+        match name.split("/"):
             case ("blobs", _) if path.suffix == ".json":
                 return self._blob(path)
             case ("blobs", _, _) if path.suffix == RECORD_SUFFIX:

@@ -100,11 +100,9 @@ def stored_files(folder: Path, unreadable: dict[str, str]) -> Iterator[str]:
     left_out = set(_left_out(folder))
     for store in _STORES:
         for parent, _, files in os.walk(folder / store, topdown=False, onerror=note):
+            home = Path(parent).relative_to(folder).as_posix()
             for file in sorted(files, key=lambda one: one.endswith((".json", ".folder"))):
-                if (
-                    is_allowed(name := Path(parent, file).relative_to(folder).as_posix())
-                    and name.partition(".")[0] not in left_out
-                ):
+                if is_allowed(name := f"{home}/{file}") and name.partition(".")[0] not in left_out:
                     yield name
 
 
