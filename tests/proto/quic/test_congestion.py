@@ -11,8 +11,9 @@ from math import inf
 import pytest
 
 from kits.cases import slow
+from kits.named_rows import table
 from kits.quic_net import Host, QuicNet
-from kukuri_sidecar.proto.quic.congestion import FLOOR_PACKETS, NAME, BandwidthModel
+from kukuri_sidecar.proto.quic.congestion import FAST_WINDOW_BYTES, FLOOR_PACKETS, NAME, BandwidthModel
 from kukuri_sidecar.proto.quic.limits import MIB, QuicLimits
 
 MESSAGE_BYTES = 512
@@ -117,6 +118,24 @@ def test_what_stock_would_do() -> None:
     """Shows why there is an own controller: Reno at 5 % loss."""
     times = delivery_times("reno", loss=0.05, rate=1_000, seconds=3)
     assert times[len(times) // 2] > 0.5
+
+
+@table(
+    "bytes_per_s, lowest_s, is_limited",
+    {
+        "two busy processes nearby": (40e6, 0.001, True),
+        "a long path": (40e6, 0.1, False),
+        "a slow line that others fill": (6e6, 0.001, False),
+    },
+)
+def test_pauses_widen_the_window_only_where_the_path_needs_that(bytes_per_s, lowest_s, is_limited) -> None:
+    model, now = BandwidthModel(max_datagram_size=1_200), 0.0
+    for step in range(200):
+        now += (pause_s := 0.05)
+        model.bytes_in_flight = model.congestion_window + (size := int(bytes_per_s * pause_s))
+        model.on_bytes_acked(size)
+        model.on_rtt_measurement(now=now, rtt=lowest_s + 0.14 * (step % 2))
+    assert (model.congestion_window <= FAST_WINDOW_BYTES) == is_limited
 
 
 def test_a_clean_path_is_filled_without_loss() -> None:
