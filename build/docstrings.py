@@ -10,6 +10,8 @@ from collections.abc import Iterable
 from importlib.util import MAGIC_NUMBER
 from pathlib import Path
 
+from small_code import smaller
+
 Module = tuple[str, str, str]  # name, path and type, as in PyInstaller's `Analysis.pure`
 
 # The `schema` command makes the reference from the docstrings of these.
@@ -27,21 +29,20 @@ def left_out(modules: Iterable[Module], folder: Path) -> list[Module]:
     """Compile the modules into ``folder``, and return the list for `PYZ`."""
     listed = []
     for name, path, kind in modules:
-        if path and path.endswith(".py") and not f"{name}.".startswith(OF_SCHEMA):
-            source = Path(path).read_bytes()
-            if not any(word in source for word in READERS):
-                compiled = folder / name / f"{Path(path).stem}.pyc"  # `__init__` marks a package.
-                compiled.parent.mkdir(parents=True, exist_ok=True)
-                compiled.write_bytes(_compile(name, source))
-                path = str(compiled)
+        if path and path.endswith(".py"):
+            compiled = folder / name / f"{Path(path).stem}.pyc"  # `__init__` marks a package.
+            compiled.parent.mkdir(parents=True, exist_ok=True)
+            compiled.write_bytes(_compile(name, Path(path).read_bytes()))
+            path = str(compiled)
         listed.append((name, path, kind))
     return listed
 
 
 def _compile(name: str, source: bytes) -> bytes:
     tree = ast.parse(source, name)
-    _blank(tree, keeps_classes=name.startswith(OF_ERROR_TEXTS))
-    return PYC_HEADER + marshal.dumps(compile(tree, name, "exec", dont_inherit=True, optimize=0))
+    if not (f"{name}.".startswith(OF_SCHEMA) or any(word in source for word in READERS)):
+        _blank(tree, keeps_classes=name.startswith(OF_ERROR_TEXTS))
+    return PYC_HEADER + marshal.dumps(smaller(compile(tree, name, "exec", dont_inherit=True, optimize=0)))
 
 
 def _blank(node: ast.AST, keeps_classes: bool) -> None:

@@ -1,4 +1,4 @@
-"""The frozen program has lost its unread docstrings and the types of parameters, and nothing else."""
+"""The frozen program has lost unread docstrings, parameters' types and qualified names, and nothing else."""
 
 import dis
 import re
@@ -47,7 +47,7 @@ def within(code):
 def lines_of(code):
     """Leave out code that defines functions, as the further lines of their signatures have gone."""
     return [
-        (one.co_qualname, one.co_firstlineno, sorted({line or 0 for *_, line in one.co_lines()}))
+        (one.co_name, one.co_firstlineno, [line for line, *_ in one.co_positions()])
         for one in within(code)
         if list(within(one)) == [one] and one.co_name != "__annotate__"
     ]
