@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from kukuri_sidecar.rpc.event_history import PIECE_BYTES, EventHistory, PastEvent
 
 NUMBERS = st.integers(0, 2**64 - 1)
-TAILS = st.binary(max_size=40) | st.just(bytes(PIECE_BYTES // 2))
+TAILS = st.binary(max_size=40) | st.sampled_from([bytes(PIECE_BYTES // 2), bytes(2 * PIECE_BYTES)])
 TOLD = st.builds(PastEvent, NUMBERS, NUMBERS, TAILS, st.integers(0, 1_000))
 
 
@@ -28,10 +28,10 @@ def test_it_is_a_queue(steps: list[PastEvent | None]) -> None:
         assert (len(told), told.bytes) == (len(expected), sum(one.bytes for one in expected))
 
 
-def test_a_long_stream_takes_no_more_room_than_what_is_kept() -> None:
-    told = EventHistory()
+def test_a_long_stream_takes_less_room_than_what_is_kept(rng) -> None:
+    told, ids = EventHistory(), rng.randbytes(200).hex().encode()
     for seq in range(20_000):
-        told.append(PastEvent(seq, 1, bytes(600), 640))
+        told.append(PastEvent(seq, 1, ids + rng.randbytes(200), 640))
         if len(told) > 1_000:
             told.forget()
-    assert sum(piece.__sizeof__() for piece in told._pieces) < 1.5 * len(told) * 640
+    assert sum(len(piece.packed) for piece in told._pieces) < len(told) * 640 / 2

@@ -18,7 +18,11 @@ from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.messages import RpcRequest
 from kukuri_sidecar.rpc.registry import Handler
 
-_UNUSED = ("jsonrpcserver.async_main", "jsonrpcserver.main", "jsonrpcserver.server")
+_MONADS = ("cont", "do", "identity", "ioaction", "list", "maybe", "reader", "state", "writer")
+_UNUSED = (
+    *(f"jsonrpcserver.{name}" for name in ("async_main", "main", "server")),
+    *(f"oslash.{name}" for name in _MONADS),
+)
 with left_out({name: {"__getattr__": lambda _name: None} for name in _UNUSED}):
     from jsonrpcserver import Error, Result, Success, async_dispatcher, dispatcher
     from jsonrpcserver.request import Request

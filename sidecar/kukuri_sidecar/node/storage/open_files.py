@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-QUIET_FILES = 16  # So many files stay open besides the busy ones.
+QUIET_FILES = 12  # So many files stay open besides the busy ones.
 # An opening takes up to 1 ms. A file that needs so many in a short time is busy, and worth its memory.
 # Meeting a neighbour takes fewer, or sixty groups would keep 6 MB more open for nothing.
 BUSY_OPENINGS = 16

@@ -18,7 +18,7 @@ from kukuri_sidecar.node.storage.profile import Profile
 MIN_OPEN_FILES = 32
 MAX_OPEN_FILES = 80
 # A file opens much faster for reading, and one that is open for writing keeps its reader anyway.
-MAX_READ_FILES = 32
+MAX_READ_FILES = 24
 KEEPER_OPEN_FILES = 256  # For writing, and as many for reading.
 DESCRIPTORS_PER_FILE = 12  # Up to six for writing and three for reading; the rest is left to others.
 

@@ -132,6 +132,8 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             self._follow_authors(history)
 
     def _follow_authors(self, history: TopicHistory) -> None:
+        if history.topic.keys is not None:
+            return
         from kukuri_sidecar.rooms.history.public.store import PublicStore
 
         store, authors = history.store, self._peers.authors
@@ -175,7 +177,6 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         await self._prepare(_import_modules)
         from kukuri_sidecar.node.storage.database import Database
         from kukuri_sidecar.rooms.history.ledger import SCHEMA
-        from kukuri_sidecar.rooms.history.public.store import PublicStore
         from kukuri_sidecar.rooms.history.saver import HistorySaver
         from kukuri_sidecar.rooms.history.store import HistoryStore
 
@@ -184,6 +185,8 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         if topic.keys is not None:  # Only members can write there.
             store = HistoryStore(database, limits, self._context.wall_ms)
         else:
+            from kukuri_sidecar.rooms.history.public.store import PublicStore
+
             authors.note_own(self._former_devices or ())
             store = PublicStore(database, limits, self._context.wall_ms, authors.rules)
         return store, HistorySaver(self._profile, store) if self._profile else None
@@ -299,7 +302,6 @@ def _resume(history: TopicHistory, _: float = 0.0) -> None:
 
 
 def _import_modules() -> None:
-    import kukuri_sidecar.rooms.history.public.store
     import kukuri_sidecar.rooms.history.saver
     import kukuri_sidecar.rooms.history.topic_history  # noqa: F401
 

@@ -25,7 +25,7 @@ NEXT_PEER_S = 0.5  # One neighbour's answer is enough, so each further one is as
 EAGER_S, STIRRED_S = 20.0, 5.0
 STEP_ROWS, STEP_S = 256, 0.002
 # All comparisons together hold about this many positions in memory. Each may hold those of one step.
-MAX_COMPARED = 16_384
+MAX_COMPARED = 8_192
 SAVED_ROWS = 4_096  # Reading fewer rows of others again after a restart is cheaper than a commit.
 
 OwnRows = tuple[list[tuple[int, bytes]], int]

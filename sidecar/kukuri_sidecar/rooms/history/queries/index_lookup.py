@@ -20,7 +20,7 @@ from kukuri_sidecar.rooms.history.queries.matching import Filter
 from kukuri_sidecar.rooms.replication.sums import Query
 from kukuri_sidecar.wire.access import TopicAccess
 
-# A count holds the rows of one statement while it pauses, and all rooms may be counted at once.
+# All rooms may be counted at once, so a count holds few rows while it pauses.
 STEP_ROWS, STEP_AUTHORS = 128, 128
 _LEAST, _MOST = -(1 << 63), (1 << 63) - 1
 
@@ -120,6 +120,15 @@ class Lookup:
             SELECT one, (SELECT max(time) {table} AND author = one) FROM authors WHERE one NOT NULL"""
         later = f"""SELECT time, arrival, {self._others(column)} {table} AND author = ?2
             AND (time, arrival) > (?3, ?4) ORDER BY time, arrival LIMIT ?5"""
+        after: tuple[int, int] | None
+
+        def next_rows(value: int, author: int) -> list[tuple[int, int]]:
+            """A generator's own variables would keep the rows through its pause."""
+            nonlocal after
+            found = self._query(later, (value, author, *(after or ()), STEP_ROWS))
+            after = found[-1][:2] if len(found) == STEP_ROWS else None
+            return [(time_ms, arrival) for time_ms, arrival, passes in found if passes]
+
         for value in self._values[column]:
             author = _LEAST
             while True:
@@ -129,11 +138,8 @@ class Lookup:
                     after = (until_ms(author), _MOST)
                     has_more = newest_ms > after[0]
                     has_more &= AUTHOR not in self._values or author in self._values[AUTHOR]
-                    while has_more:
-                        found = self._query(later, (value, author, *after, STEP_ROWS))
-                        yield [(time_ms, arrival) for time_ms, arrival, passes in found if passes]
-                        if has_more := len(found) == STEP_ROWS:
-                            after = found[-1][:2]
+                    while has_more and after:
+                        yield next_rows(value, author)
                 if len(authors) < STEP_AUTHORS:
                     break
 
@@ -145,12 +151,18 @@ class Lookup:
         index = "NOT INDEXED" if column in (ORDINARY, PRIVATE) else f"INDEXED BY folds_{column}_unread"
         read = f"""SELECT arrival, time, source, seq, time > ? AND NOT author & 1 AND {self._others(column)}
             FROM terms {index} WHERE {column} = ? AND arrival > ? ORDER BY arrival LIMIT ?"""
+        last: int | None
+
+        def next_rows(value: int) -> list[tuple[int, int, bytes, int]]:
+            nonlocal last
+            found = self._query(read, (after_ms, value, last, STEP_ROWS))
+            last = found[-1][0] if len(found) == STEP_ROWS else None
+            return [one[:4] for one in found if one[4]]
+
         for value in self._values[column]:
-            last, found = after, None
-            while found is None or len(found) == STEP_ROWS:
-                found = self._query(read, (after_ms, value, last, STEP_ROWS))
-                yield [one[:4] for one in found if one[4]]
-                last = found[-1][0] if found else last
+            last = after
+            while last is not None:
+                yield next_rows(value)
 
     def _hashes(self, field: str, terms: Iterable[bytes | None]) -> list[int]:
         hashes = (self.keys.term(field, one, is_private=self._is_private) for one in terms)

@@ -47,11 +47,15 @@ class KnownCounts:
             count = known._replace(revision=count.revision, start_ms=count.start_ms)
             yield count.number
         since, number, first, oldest_ms = count.until, count.number, count.first, count.oldest_ms
-        for found in rows(count.start_ms, since) if since < until else ():
+
+        def add(found: list[tuple[int, int]]) -> int:
+            nonlocal number, first, oldest_ms
             if new := [one for one in found if one[1] <= until]:
                 times, arrivals = zip(*new, strict=True)
                 number, first, oldest_ms = number + len(new), min(first, *arrivals), min(oldest_ms, *times)
-            yield len(new)
+            return len(new)
+
+        yield from map(add, rows(count.start_ms, since) if since < until else ())
         if number >= FEW_MESSAGES and count.basis == basis():
             count = count._replace(until=max(since, until), number=number, first=first, oldest_ms=oldest_ms)
             self._known.renew(question, count)

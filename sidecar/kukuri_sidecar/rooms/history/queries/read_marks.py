@@ -89,6 +89,7 @@ class ReadMarks:
                 if rows and self._store.places.are_used:  # The index knows only their later dates.
                     rows = self._unread_at_places(rows, marks)
                 unread = [(time_ms, at) for at, time_ms, _, _ in rows]
+                del found, rows  # All rooms may be counted at once, and pause here.
                 first_unread = min(first_unread, unread[0][1]) if unread else first_unread
                 yield unread
             if len(self._read_until) >= MAX_QUESTIONS:
