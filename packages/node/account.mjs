@@ -69,6 +69,11 @@ export class AccountView {
     return this.refresh();
   }
 
+  /** The settings call this when the account's name was written. */
+  follow() {
+    return this.refresh();
+  }
+
   async name() {
     return (this.#info ?? (await this.read())).name;
   }

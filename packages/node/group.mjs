@@ -6,6 +6,7 @@ import { warnOfNotes } from "./warnings.mjs";
 export const GROUP_TYPES = ["group.*"];
 const LONGEST_WAIT_MS = 300_000;
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
+const CHANGE_MS = 50; // how long events wait for the end of our own change
 const NOT_ADMITTED = { code: 1330, kind: "not_admitted", message: "no member has let this device in yet: one must be online", retryable: true };
 const NOT_APPROVED = { ...NOT_ADMITTED, message: "no admin has approved this device yet, which can take days: wait with timeoutMs: Infinity" };
 
@@ -49,6 +50,9 @@ export class Group {
   #node;
   #room;
   #reading = Promise.resolve();
+  #readsBegun = 0;
+  #lastRead = 0; // the number of the latest read that has succeeded
+  #changing = null;
 
   /** `room` has `id`, and `changed`, which takes the view before a change. */
   constructor(node, room) {
@@ -59,8 +63,9 @@ export class Group {
   /** Reads the view anew. One read at a time, so that an older answer cannot replace a newer one. */
   read() {
     const read = this.#reading.then(async () => {
-      const before = this.view;
+      const [before, number] = [this.view, ++this.#readsBegun];
       const view = viewOf(await this.#node.call("group.members", { topic_id: this.#room.id }));
+      this.#lastRead = number;
       if (JSON.stringify(view) === JSON.stringify(before)) return;
       this.view = view;
       this.lastPerson = view.person ?? this.lastPerson;
@@ -73,6 +78,17 @@ export class Group {
   /** A read fails when the room or the process has ended, and the next join reads again. */
   refresh() {
     return this.read().catch(() => {});
+  }
+
+  /** Follows an event. If our own change has caused it, the read after that change serves both. */
+  async heard() {
+    const begun = this.#readsBegun;
+    if (this.#changing) {
+      let timer;
+      await Promise.race([this.#changing, new Promise((resolve) => (timer = setTimeout(resolve, CHANGE_MS)))]);
+      clearTimeout(timer);
+    }
+    if (this.#lastRead <= begun) await this.refresh();
   }
 
   /** Returns the requests that are new or changed since the view `before`. Unlike the sidecar's event, this also finds those that came during a gap. */
@@ -193,7 +209,8 @@ export class Group {
 
   async exportKey(options = {}) {
     checkOptions("exportKey", options, ["forget"]);
-    return (await this.#change("group.export", { forget: options.forget ?? false })).recovery;
+    const told = options.forget ? this.#change("group.export", { forget: options.forget }) : this.#node.inTopic("group.export", { forget: options.forget ?? false });
+    return (await told).recovery;
   }
 
   async #preview(method, params) {
@@ -202,8 +219,12 @@ export class Group {
 
   /** The answer can overtake the event, and the caller expects to see its own change. */
   async #change(method, params) {
-    const result = await this.#node.inTopic(method, params);
-    await this.refresh();
-    return result;
+    const change = this.#node.inTopic(method, params).then((result) => this.refresh().then(() => result));
+    const ended = (this.#changing = change.catch(() => {}));
+    try {
+      return await change;
+    } finally {
+      if (this.#changing === ended) this.#changing = null;
+    }
   }
 }

@@ -137,17 +137,26 @@ export class LastingNames {
 
   /** Reads all names again, after events were lost. */
   reload() {
-    return this.refresh([...this.#fresh]);
+    this.#fresh.clear();
+    return this.refresh();
+  }
+
+  /** Reads the names of newcomers. One read at a time, so that no older answer wins. */
+  refresh() {
+    if (this.isOn) this.#reading = this.#reading.then(() => this.#read());
+    return this.#reading;
   }
 
   /**
-   * Reads the names of newcomers, and those of the `changed` keys. One read at a time, so that no older answer wins.
-   * @param {string[]} changed
+   * Reads those of these keys that are known with another name. So a write and its event cost one read.
+   * @param {[string, string | null][]} written
    */
-  refresh(changed = []) {
-    for (const key of changed) this.#fresh.delete(key);
-    if (this.isOn) this.#reading = this.#reading.then(() => this.#read());
-    return this.#reading;
+  follow(written) {
+    if (!this.isOn) return this.#reading;
+    return (this.#reading = this.#reading.then(() => {
+      for (const [key, name] of written) if (name !== (this.#names.get(key) ?? null)) this.#fresh.delete(key);
+      return written.every(([key]) => this.#fresh.has(key)) ? undefined : this.#read();
+    }));
   }
 
   async #read() {
@@ -182,6 +191,6 @@ export class LastingNames {
     const name = checkedName(typed);
     if (this.#room.group.view.standing !== "active") await this.#room.group.admitted();
     await this.#room.write([nameEntry(key(), name)]);
-    await this.refresh([key()]);
+    await this.follow([[key(), name]]);
   }
 }

@@ -2,7 +2,7 @@
 import { copyOf } from "./copies.mjs";
 import { personOf } from "./group.mjs";
 import { FOLLOW, NAMED } from "./inside.mjs";
-import { isNameKey } from "./lasting_names.mjs";
+import { isNameKey, nameIn } from "./lasting_names.mjs";
 import { checkOptions } from "./options.mjs";
 import { decode, encode, fromBase64, isTable, toBase64 } from "./payload.mjs";
 import { iterate } from "./reader.mjs";
@@ -224,10 +224,10 @@ export class State {
       void this.#room.names.refresh();
       return this.#setFull(event.full);
     }
-    const named = event.entries.map(({ key }) => key).filter(isNameKey);
+    const named = event.entries.filter(({ key }) => isNameKey(key));
     if (event.entries.length === 0) void this.#room.names.reload(); // Any key may have changed, as after a hiding.
-    if (named.length > 0) void this.#room.names.refresh(named);
-    for (const key of named) if (key.startsWith("~")) this.#room.emit(NAMED, key.slice(1, key.indexOf("/")));
+    if (named.length > 0) void this.#room.names.follow(named.map((one) => [one.key, nameIn(one)]));
+    for (const { key } of named) if (key.startsWith("~")) this.#room.emit(NAMED, key.slice(1, key.indexOf("/")));
     if (this.#watches.size === 0 && !this.#room.hears("state")) return;
     const entries = await this.#entries(event.entries);
     for (const watch of this.#watches) watch.hear(run, event.version, this.#withInvalid.has(watch) ? this.#marked(entries) : entries);

@@ -9,6 +9,7 @@ import pytest
 from kukuri_client import Kukuri, Member, Person, Retracted, RpcError, TestNetwork, aio
 
 from kits.listeners import heard, when
+from kits.python_nodes import CLIENTS, opened
 from packages.test_python_lasting_rooms import restart
 from packages.test_python_requests import kind_of
 from packages.test_python_rooms import ENV
@@ -194,3 +195,18 @@ def test_a_group_that_has_opted_out_asks_a_keeper_only_after_enrol(options):
         assert [note.code for note in diary.diagnose(timeout_s=1).notes] == ["no_keeper"]
         assert (asks(diary), diary.enrol()) == (False, None)
         assert any(asks(diary) for _ in range(60))
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_key_and_a_name_cost_no_further_read_of_the_group(client, tmp_path):
+    def calls_of(*call):
+        before = host.call("metrics.get")["rpc"]["requests"]
+        host.do(*call)
+        return host.call("metrics.get")["rpc"]["requests"] - before - 1
+
+    with opened(client, ephemeral=False, data_dir=tmp_path) as host:
+        room = host.do(host.node.create, "club", names=True)
+        # The least of several, as the client's calls after a join may still be running.
+        assert min(calls_of(room.export_key) for _ in range(10)) == 1
+        assert min(calls_of(room.set_name, f"Ada {number}") for number in range(10)) == 2
+        assert room.people[0].name == "Ada 9"

@@ -203,3 +203,22 @@ test("a backup brings a group back", LIMIT, async (t) => {
   assert.equal((await room.fetch(file)).bytes.length, 9);
   assert.equal(await room.state.get("rose"), "red");
 });
+
+test("a key and a name cost no further read of the group", LIMIT, async (t) => {
+  const host = await open(t, "reads");
+  const room = await host.create("reads", { names: true });
+  const requests = async () => (await host.call("metrics.get")).rpc.requests;
+  /** The least of several, as the client's calls after a join may still be running. */
+  async function fewestCalls(call) {
+    const counts = [];
+    for (let number = 0; number < 10; number++) {
+      const before = await requests();
+      await call(number);
+      counts.push((await requests()) - before - 1);
+    }
+    return Math.min(...counts);
+  }
+  assert.equal(await fewestCalls(() => room.exportKey()), 1);
+  assert.equal(await fewestCalls((number) => room.setName(`Ada ${number}`)), 2);
+  assert.equal(room.people[0].name, "Ada 9");
+});

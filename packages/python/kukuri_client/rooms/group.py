@@ -12,10 +12,11 @@ from typing import Any, Literal, Protocol
 from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit
 from kukuri_client.rooms.notes import Noted, Preview, noted, preview_of, warning_of
 from kukuri_client.rooms.queries import SCAN_S, flag
-from kukuri_client.rooms.steps import Call, Steps, Turn
+from kukuri_client.rooms.steps import Bell, Call, Steps, Turn, Until
 from kukuri_client.session import TIMEOUT_S, Json
 
 GROUP_TYPES = ("group.*",)
+CHANGE_S = 0.05  # Events wait so long for the end of our own change.
 LONGEST_WAIT_S = 300.0
 _NOT_ADMITTED = {
     "code": 1330,
@@ -168,6 +169,8 @@ class Group:
         self.last_person: str | None = None  # It stays after a removal, as the person's entries do.
         self._room = room
         self._reading = Turn()  # One read at a time, so that an older answer cannot replace a newer one.
+        self._reads_begun = self._last_read = 0  # The second is the number of the latest that has succeeded.
+        self._changes, self._change_ended = 0, Bell()
 
     def read(self) -> Steps[None]:
         """Read the view anew."""
@@ -177,6 +180,14 @@ class Group:
         """Read unless the room or the process has ended; the next join reads again."""
         with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):
             yield from self.read()
+
+    def heard(self) -> Steps[None]:
+        """Follow an event. If our own change has caused it, the read after that change serves both."""
+        begun = self._reads_begun
+        if self._changes:
+            yield Until(lambda: not self._changes, CHANGE_S, self._change_ended)
+        if self._last_read <= begun:
+            yield from self.refresh()
 
     def admitted(self, timeout_s: float) -> Steps[None]:
         """Wait, also through restarts, until a member has let this node in."""
@@ -280,16 +291,24 @@ class Group:
 
     def export_key(self, forget: bool) -> Steps[str]:
         """Return the key of this node's person."""
-        return str((yield from self._change("group.export", forget=forget))["recovery"])
+        call = self._change if forget else self._room.call
+        return str((yield from call("group.export", forget=forget))["recovery"])
 
     def _change(self, method: str, **params: object) -> Steps[Json]:
-        result: Json = yield from self._room.call(method, **params)
-        # The answer can overtake the event, and the caller expects to see its change.
-        yield from self.refresh()
-        return result
+        self._changes += 1
+        try:
+            result: Json = yield from self._room.call(method, **params)
+            # The answer can overtake the event, and the caller expects to see its change.
+            yield from self.refresh()
+            return result
+        finally:
+            self._changes -= 1
+            self._change_ended.ring()
 
     def _read(self) -> Steps[None]:
+        self._reads_begun += 1
         told = yield Call("group.members", {"topic_id": self._room.id})
+        self._last_read = self._reads_begun
         people = [_person_of(one) for one in told["people"]]
         names = ("endpoint_id", "person", "devices", "reason", "device_only", "confirmed")
         in_doubt = [Doubt(*(one[name] for name in names)) for one in told["in_doubt"]]

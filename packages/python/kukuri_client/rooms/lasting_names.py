@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Protocol
@@ -18,6 +18,7 @@ from kukuri_client.rooms.values import decode, encode
 from kukuri_client.session import TIMEOUT_S, Json
 
 MAX_NAME_BYTES = 256  # as for the name of a topic
+_ANY = object()  # It differs from every name.
 
 
 class Room(Protocol):
@@ -115,12 +116,12 @@ class LastingNames:
 
     def reload(self) -> Steps[None]:
         """Read all names again, after events were lost."""
-        yield from self.refresh(list(self._fresh))
+        yield from self.refresh(dict.fromkeys(self._fresh, _ANY))
 
-    def refresh(self, changed: Iterable[str] = ()) -> Steps[None]:
-        """Read the names of newcomers, and those of the ``changed`` keys."""
+    def refresh(self, written: Mapping[str, object] | None = None) -> Steps[None]:
+        """Read the names of newcomers, and the ``written`` keys that are known with another name."""
         if self.is_on and self._room.group.view.standing:
-            yield from self._reading.take(self._read(changed))
+            yield from self._reading.take(self._read(written or {}))
             self.may_adopt()
 
     def _is_active(self) -> bool:
@@ -141,9 +142,11 @@ class LastingNames:
     def _own_name(self) -> Steps[str | None]:
         return name_in((yield from self._room.shared.read(self._own_key(), partial=True)))
 
-    def _read(self, changed: Iterable[str]) -> Steps[None]:
+    def _read(self, written: Mapping[str, object]) -> Steps[None]:
+        self._fresh.difference_update(key for key, name in written.items() if name != self._names.get(key))
+        if written and self._fresh.issuperset(written):  # So a write and its event cost one read.
+            return
         room, before = self._room, self.people
-        self._fresh.difference_update(changed)
         # A read fails when the room or the process has ended, and the next join reads again.
         with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):
             for key in [NAME_KEY, *(_key_of(one.person) for one in before)]:
@@ -164,7 +167,7 @@ class LastingNames:
         if self._room.group.view.standing != "active":
             yield from self._room.group.admitted(TIMEOUT_S)
         yield from self._room.shared.write(entries=[name_entry(key(), name)])
-        yield from self.refresh([key()])
+        yield from self.refresh({key(): name})
 
 
 def checked_name(typed: str | None) -> str | None:
