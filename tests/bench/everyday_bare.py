@@ -37,6 +37,7 @@ class Bare:
         self.members: dict[str, dict[str, Any]] = {}  # by topic and device
         self.version = 0  # of the state that has changed last
         self.account = BareAccount(self)
+        self.on_signal: Callable[[Any], object] = lambda _: None
         self._feed: deque[Json] = deque()
         self._resolve: Callable[[Json], list[str]] = lambda _: []
 
@@ -65,6 +66,8 @@ class Bare:
             assert "error" not in message, message
         elif (event := message["params"])["type"] == "topic.message":
             self._feed.append(event)
+        elif event["type"] == "topic.signal":
+            self.on_signal(SimpleNamespace(author=event["endpoint_id"], data=from_b64(event["payload_b64"])))
         elif event["type"] == "provider.request":
             self._write("provider.respond", request_id=event["request_id"], items=self._resolve(event))
         elif event.get("kind") == "message":
@@ -220,6 +223,18 @@ class BareRoom:
 
     def set_role(self, person: str, role: str) -> None:
         self._call("group.set_role", endpoint_id=person, role=role)
+
+    def set_expiry(self, hours: int | None, **how: object) -> None:
+        self._call("group.set_expiry", hours=hours, **how)
+
+    def signal(self, data: object, key: str) -> None:
+        self._call("topic.signal", key=key, payload_b64=to_b64(data))
+
+    def on(self, _event: str, listener: Callable[[Any], object]) -> Callable[[], object]:
+        """Listen to signals, and return what ends that."""
+        self._node.on_signal = listener
+        self._call("topic.handle", signals=True)
+        return partial(self._call, "topic.handle", signals=False)
 
     def set_read_only(self, person: str, read_only: bool) -> None:
         self._call("group.set_read_only", endpoint_id=person, read_only=read_only)

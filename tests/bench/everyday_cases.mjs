@@ -270,6 +270,19 @@ export async function enter(node, { friend, folder, command }, load) {
     },
     set_name: (size) => crowd(size).then(([room]) => () => room.setName(`Ada ${numbers++}`)),
     role: (size) => crowd(size).then(([room, person]) => () => room.setRole(person, "admin").then(() => room.setRole(person, "member"))),
+    owner: (size) => crowd(size).then(([room, person]) => () => room.setRole(person, "owner").then(() => room.setRole(person, "member"))),
+    signal: (size) => crowd(size).then(([room]) => ask("listen", room.id).then(() => () => room.signal([numbers++, 4], { key: "cursor" }))),
+    async signals(size) {
+      const [[room], heard] = [await crowd(size), new Map()];
+      endings.push(room.on("signal", (/** @type {any} */ { author, data }) => heard.set(author, data)));
+      async function operation() {
+        await ask("point", room.id, ++numbers);
+        while ([...heard.values()].filter((one) => one === numbers).length < size) await node.call("ping");
+      }
+      await operation(); // The members connect at their first signal.
+      return operation;
+    },
+    expiry: (size) => visited(size).then((room) => () => room.setExpiry(24, { discard: true }).then(() => room.setExpiry(null))),
     read_only: (size) => crowd(size).then(([room, person]) => () => room.setReadOnly(person, true).then(() => room.setReadOnly(person, false))),
     admit: (size) => crowd(size).then(([room]) => async () => room.remove(await letIn(room, size))),
     async offline(size) {

@@ -417,6 +417,30 @@ class Cases:
         room, person = await self._crowd(size)
         return in_turn(partial(room.set_role, person, "admin"), partial(room.set_role, person, "member"))
 
+    async def owner(self, size: int) -> Operation:
+        room, person = await self._crowd(size)
+        return in_turn(partial(room.set_role, person, "owner"), partial(room.set_role, person, "member"))
+
+    async def signal(self, size: int) -> Operation:
+        room, _ = await self._crowd(size)
+        await self._ask("listen", room.id)
+        return lambda: room.signal([next(NUMBERS), 4], key="cursor")
+
+    async def signals(self, size: int) -> Operation:
+        async def operation() -> None:
+            await self._ask("point", room.id, number := next(NUMBERS))
+            while sum(one == number for one in heard.values()) < size:
+                await done(self._node.call("ping"))
+
+        (room, _), heard = await self._crowd(size), dict[str, object]()
+        self._endings.append(room.on("signal", lambda one: heard.update({one.author: one.data})))
+        await operation()  # The members connect at their first signal.
+        return operation
+
+    async def expiry(self, size: int) -> Operation:
+        room = await self._visited(size)
+        return in_turn(partial(room.set_expiry, 24, discard=True), partial(room.set_expiry, None))
+
     async def read_only(self, size: int) -> Operation:
         room, person = await self._crowd(size)
         return in_turn(partial(room.set_read_only, person, True), partial(room.set_read_only, person, False))

@@ -117,12 +117,20 @@ class Terminal(Host):
             for _ in range(size):
                 self._read(TEXT)
             self._operation = partial(self._toggle, person, "/hide", "are hidden", "/unhide", "shown again")
-        elif name in ("people", "export_key", "read_only", "admit"):
+        elif name == "expiry":
+            self._own_group(0)
+            print(*[TEXT] * size, sep="\n", file=self._process.stdin, flush=True)
+            self._operation = lambda: (
+                self._type("/expiry 24 discard", "messages expire"),
+                self._type("/expiry off", "no longer expire"),
+            )
+        elif name in ("people", "export_key", "owner", "read_only", "admit"):
             self._crowds[size] = self._crowds.get(size) or self._own_group(size)
             self._process, group_id, person = self._crowds[size]
             self._operation = {
                 "people": lambda: [self._type("/people", "devices:"), *map(self._read, ["devices:"] * size)],
                 "export_key": partial(self._type, "/export", "keep this key"),
+                "owner": partial(self._make_owner, person),
                 "read_only": partial(self._toggle, person, "/read-only", "is read", "/writable", "can write"),
                 "admit": lambda: self._type(f"/remove {self._let_in(group_id, size)}", "no longer in"),
             }[name]
@@ -159,6 +167,10 @@ class Terminal(Host):
     def _toggle(self, person: str, do: str, done: str, undo: str, undone: str) -> None:
         self._type(f"{do} {person}", done)
         self._type(f"{undo} {person}", undone)
+
+    def _make_owner(self, person: str) -> None:
+        self._type(f"/role {person} owner", "the role owner")
+        self._type(f"/role {person} member", "the role member")
 
     def _let_in(self, group: str, number: int) -> str:
         return self._friend.enter(number, group, [self._invite()])

@@ -23,7 +23,7 @@ from kukuri_client import Kukuri, Room
 
 from peers.sidecar import DEADLINE_S
 
-PIECE_BYTES = 50_000
+PIECE_BYTES, LISTENING_S = 50_000, 2.0
 
 
 class Echo(StreamRequestHandler):
@@ -76,6 +76,8 @@ class Friend:
         for method in (
             *(self.enter, self.say, self.wave, self.pump, self.apply, self.await_approval, self.catch_up),
             *(
+                self.listen,
+                self.point,
                 self.quit,
                 self.archive,
                 self.random_file,
@@ -124,6 +126,18 @@ class Friend:
         while sum(one.state == state for one in rooms[0].members) < len(rooms):
             time.sleep(0.05)
         time.sleep(0.05)  # The host may be further away.
+
+    def listen(self, group: str) -> None:
+        """Have all guests listen to signals, and give the host time to learn that."""
+        for room in self._rooms[group].values():
+            room.on("signal", lambda _: None)
+        time.sleep(LISTENING_S)
+
+    def point(self, group: str, number: int) -> None:
+        """Have each guest send a signal."""
+        for room in self._rooms[group].values():
+            room.signal(number, key="cursor")
+        time.sleep(0.1)  # The host would ask in a loop until the last one has come.
 
     def pump(self, port: int, size_bytes: int) -> None:
         with socket.create_connection(("127.0.0.1", port)) as connection:

@@ -45,7 +45,7 @@ async function servePage(node) {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const origin = `http://127.0.0.1:${Object(server.address()).port}`;
-  const permissions = ["default", "talk", "groups", "files", "manage", "account", "backup", "provide"];
+  const permissions = ["default", "talk", "groups", "files", "manage", "account", "backup", "provide", "owners", "expiry"];
   const bridge = await (await load("bridge.mjs")).listen(node, { origins: [origin], permissions, allowPath: (/** @type {string} */ path) => path.endsWith(".backup") });
   const quiet = ["--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-background-networking", "--disable-component-update", "--disable-extensions"];
   const args = ["--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", `--user-data-dir=${folder}-browser`, ...quiet, origin];

@@ -58,9 +58,8 @@ def main(kind: str, given: Json) -> None:
     else:
         bare = Bare(options.pop("command"))
         bare.call("initialize", api_version=1, **options)
-        bare.call(
-            "events.subscribe", types=["topic.entry", "state.changed", "topic.member", "provider.request"]
-        )
+        types = ["topic.entry", "state.changed", "topic.member", "topic.signal", "provider.request"]
+        bare.call("events.subscribe", types=types)
         at_once(serve(bare, given, sys.stdin.readline))
         bare.close()
 

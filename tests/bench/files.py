@@ -5,6 +5,7 @@ The parts `far` and `resume` need root. Messages are timed from host to host.
 
 import argparse
 import base64
+import json
 import os
 import tempfile
 import time
@@ -18,15 +19,17 @@ from compare import ROOT, machine, rust_peer
 from host import cpu_seconds, peak_rss_mb
 from rows import Row, median, quantile
 
+from e2e.groups import bring, create
 from e2e.hosts import meet, new_topic
 from kits.blob_kit import hash_of, random_file
+from kukuri_sidecar.proto.file_handover import PARALLEL_OFFERS
 from lab.net import lab
 from peers import peer
 from peers.sidecar import node
 
 MB = 1_000_000
 LONG_S = 600.0
-TURNS = 3
+TURNS, HANDED_FILES = 3, 100
 
 
 async def slowly(host, method, **params):
@@ -218,7 +221,51 @@ async def resume(folder):
             print(Row(f"{killed} killed halfway: sent again", f"{more:.1%}", "<= 5 %", more <= 0.05))
 
 
-PARTS = {part.__name__: part for part in (beside_rust, picture, far, add, large, resume)}
+async def handover(folder):
+    """A member takes files as spare copies. In turns with that, it fetches as many that no message names."""
+
+    async def added(size):
+        files = (base64.b64encode(os.urandom(size)).decode() for _ in range(HANDED_FILES))
+        return [(await ada.call("blob.add", topic_id=topic, data_b64=one))["ticket"] for one in files]
+
+    async def fetch(tickets):
+        for one in tickets:
+            await ben.call("blob.get", topic_id=topic, ticket=one)
+
+    async def fetched(size):
+        tickets = iter(await added(size))
+        async with timed(ada, ben) as took, anyio.create_task_group() as tasks:
+            for _ in range(PARALLEL_OFFERS):
+                tasks.start_soon(fetch, tickets)
+        return took
+
+    async def handed(size):
+        tickets, before = await added(size), (await ben.call("blob.usage"))["spare_bytes"]
+        async with timed(ada, ben) as took:
+            for at in range(0, len(tickets), 10):
+                await ada.publish(topic, json.dumps(tickets[at : at + 10]).encode())
+            assert not (await slowly(ada, "topic.sync", topic_id=topic, sent=True, timeout_ms=60_000))[
+                "unsent"
+            ]
+        assert (await ben.call("blob.usage"))["spare_bytes"] == before + size * HANDED_FILES
+        return took
+
+    async with (
+        node(frozen=True, data_dir=str(folder / "ada")) as ada,
+        node(frozen=True, data_dir=str(folder / "ben")) as ben,
+    ):
+        topic = await create(ada)
+        await bring(ada, topic, ben)
+        for size in (5_000, 50_000, 500_000):
+            turns = [(await handed(size), await fetched(size)) for _ in range(TURNS)]
+            for at, what in enumerate(("time", "CPU")):
+                ours, plain = (median(one[way][at] for one in turns) * 1e3 / HANDED_FILES for way in (0, 1))
+                value = f"{ours / plain:.2f} ({ours:.1f} and {plain:.1f} ms)"
+                name = f"handing over {size // 1_000} kB beside a download: {what}"
+                print(Row(name, value, "<= 1.3", ours <= 1.3 * plain), flush=True)
+
+
+PARTS = {part.__name__: part for part in (beside_rust, picture, far, add, large, resume, handover)}
 
 
 async def main(names):

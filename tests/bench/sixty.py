@@ -34,11 +34,13 @@ from sixty_uses import Costs
 from peers import released
 from peers.launcher import from_source
 
-MOST_MB = 100
+MOST_MB = 95
 MOST_START, MOST_NEARLY_EMPTY_START = 3.5, 2.0  # times the CPU time of an empty profile
 MOST_SCREEN = 3.3  # the same for the first screen: a sixth less than 0.10.0 takes with the large profile
+MOST_COUNTING = 1.5  # times a backup without files
 RELAY_PORT = 8443  # the same in each run, as the indexed profiles are kept
 PLAIN_USES = {
+    "alone": sixty_uses.alone,
     "search": sixty_uses.search,
     "folded": sixty_uses.folded,
     "cursors": sixty_uses.cursors,
@@ -51,7 +53,7 @@ GROWTH = {
     "marks": ("mark_read: after 400, 4,400 sessions", sixty_growth.marks, 1.5),
     "retractions": ("800 retractions: first, last", sixty_growth.retractions, 2.0),
 }
-PARTS = ("empty", *USES, *GROWTH)
+PARTS = ("empty", *USES, "unfetched", *GROWTH)
 
 
 def measure(
@@ -73,6 +75,13 @@ def measure(
             for use in (one for one in USES if one in parts):
                 results = [_use(use, one, filled(size), turns) for one in versions]
                 yield from _rows(size, results, empty)
+            if "unfetched" in parts:
+                pairs = [sixty_uses.unfetched(one, _ready(one, filled(size))) for one in versions]
+                texts = [f"{without:.1f}, {counting:.1f} s" for without, counting in pairs]
+                ratios = [counting / without for without, counting in pairs]
+                yield _ratio_row(
+                    f"{size}: backup without files, with none fetched", texts, ratios, MOST_COUNTING
+                )
         for name, work, most in (GROWTH[one] for one in GROWTH if one in parts):
             pairs = [work(one) for one in alone]
             texts = [f"{early:.1f}, {late:.1f} ms" for early, late in pairs]
@@ -105,19 +114,29 @@ def _as_goal(row: Row, pairs: Sequence[tuple[float, float]]) -> Row:
     return replace(row, beside_release=late / old_late * min(1, old_early / early))
 
 
-def _use(use: str, version: Version, made: Path, turns: int) -> Costs:
+def _index(version: Version, made: Path) -> Costs:
+    ready = made / "ready" / version.name
+    shutil.rmtree(ready, ignore_errors=True)
+    costs = sixty_uses.index(version, shutil.copytree(made / "ada", ready / "ada"))
+    (ready / "stamp").write_text(_fingerprint(version.folder))
+    return costs
+
+
+def _ready(version: Version, made: Path) -> Path:
     """Each version keeps its own indexed copy, which is settled again when its code changes."""
     ready = made / "ready" / version.name
-    profile, stamp, code = ready / "ada", ready / "stamp", _fingerprint(version.folder)
-    if use == "indexing" or not stamp.exists():
-        shutil.rmtree(ready, ignore_errors=True)
-        costs = sixty_uses.index(version, shutil.copytree(made / "ada", profile))
+    if not (stamp := ready / "stamp").exists():
+        _index(version, made)
+    if stamp.read_text() != (code := _fingerprint(version.folder)):
+        sixty_uses.settle(version, ready / "ada")
         stamp.write_text(code)
-        if use == "indexing":
-            return costs
-    if stamp.read_text() != code:
-        sixty_uses.settle(version, profile)
-        stamp.write_text(code)
+    return ready / "ada"
+
+
+def _use(use: str, version: Version, made: Path, turns: int) -> Costs:
+    if use == "indexing":
+        return _index(version, made)
+    profile = _ready(version, made)
     if use == "start":
         return sixty_uses.start(version, profile, turns)
     if use == "connected":

@@ -21,7 +21,7 @@ import sixty_uses
 from blake3 import blake3
 from compare import machine
 from rows import Row
-from sixty import MOST_MB, _isolated, _release
+from sixty import _isolated, _release
 from sixty_groups import GROUPS, device, set_clock
 from sixty_host import Sidecar, Version, require
 from sixty_profiles import _cached, nearly_empty
@@ -40,7 +40,7 @@ from sim.town.town import Town, run
 
 FILES, FILE_BYTES, FILES_PER_MESSAGE = 20_000, 1_000, 10
 IDLE_S, MOST_IDLE_PERCENT, MOST_START = 60.0, 5.0, 1.1
-QUIET_HOURS = 6
+QUIET_HOURS, MOST_MB = 6, 100
 
 
 async def _share(town: Town, folder: Path) -> None:

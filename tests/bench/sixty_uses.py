@@ -14,9 +14,11 @@ from pathlib import Path
 from rows import median
 from sixty_groups import GROUPS, NAME_KEY, STORAGE_KEY
 from sixty_hashing import peaks, watched
-from sixty_host import Cost, Sidecar, Version, address_in, require
-from sixty_profiles import CACHE, RARE_WORD
+from sixty_host import PATIENCE_S, Cost, Sidecar, Version, address_in, require
+from sixty_profiles import CACHE, FILE_BYTES, RARE_WORD
 
+from kukuri_sidecar.rooms.room_files.service import RESUME_S
+from kukuri_sidecar.rooms.room_files.spares import MAX_SPARES
 from peers.sidecar import Json
 
 Costs = dict[str, Cost]  # by row
@@ -143,6 +145,14 @@ def _start(version: Version, profile: Path, turns: int) -> Costs:
     return {"initialize": _median(starts), "first screen": _median(screens)}
 
 
+def alone(version: Version, profile: Path) -> Costs:
+    """Start without a neighbour, and wait for what the unconfirmed files cause."""
+    with on_a_copy(version, profile) as ada:
+        ada.rest(RESUME_S + 1)
+        ada.rest()
+        return {"at rest, alone": ada.cost()}
+
+
 def search(version: Version, profile: Path) -> Costs:
     with on_a_copy(version, profile) as ada:
         pages = in_all(ada, first_screen(ada), "topic.history", search=RARE_WORD, search_fields=["text"])
@@ -182,7 +192,8 @@ def backup(version: Version, profile: Path) -> Costs:
     with scratch() as folder, on_a_copy(version, profile) as ada:
         first_screen(ada)
         path = folder / "backup"
-        samples = watched(ada.pid, lambda: ada.ask("profile.backup", path=str(path), password=RARE_WORD))
+        options = {"path": str(path), "password": RARE_WORD, "files": True}
+        samples = watched(ada.pid, lambda: ada.ask("profile.backup", **options))
         least_bytes = sum(one.stat().st_size for one in profile.glob("history*")) // 4
         require(path.stat().st_size > least_bytes > 0, "the histories in the backup")
         outside, within = peaks(samples)
@@ -192,8 +203,24 @@ def backup(version: Version, profile: Path) -> Costs:
         }
 
 
+def unfetched(version: Version, profile: Path) -> tuple[float, float]:
+    """Return the CPU seconds of a backup without files, and of one that counts them as none is fetched."""
+
+    def cpu_s(*, files: bool) -> float:
+        before = ada.cpu_s()
+        told = ada.ask("profile.backup", path=str(folder / f"{files}"), password=RARE_WORD, files=files)
+        require(any(one["code"] == "backup_lacks_unfetched" for one in told["notes"]) == files, "a count")
+        return ada.cpu_s() - before
+
+    with scratch() as folder:
+        copy = shutil.copytree(profile, folder / "ada", ignore=shutil.ignore_patterns("blobs"))
+        with started(version, copy) as ada:
+            ada.rest()
+            return cpu_s(files=False), cpu_s(files=True)
+
+
 def connected(version: Version, profile: Path, others: Path) -> Costs:
-    """Meet the phone and the keeper, whose profiles are in ``others``."""
+    """Meet the phone and the keeper, whose profiles are in ``others``, and hand all files over."""
     with scratch() as folder:
         (config := folder / "config.json").write_text(json.dumps(version.config()))
         options = ["--data-dir", str(shutil.copytree(others / "keeper", folder / "keeper"))]
@@ -204,11 +231,27 @@ def connected(version: Version, profile: Path, others: Path) -> Costs:
             with on_a_copy(version, profile) as ada:
                 rooms = first_screen(ada, addresses)
                 _meet(ada, {one.partition("@")[0] for one in addresses})
+                _hand_over(ada, phone, rooms)
                 states = {one["state"] for one in in_all(ada, rooms, "topic.sync")}
                 require(states == {"synced"}, f"all groups to be synced, not {states}")
                 ada.rest()
                 _meet(ada, {one.partition("@")[0] for one in addresses})
                 return {"connected, peak": ada.cost(), "connected, idle": Cost(None, ada.resident_mb())}
+
+
+def _hand_over(ada: Sidecar, phone: Sidecar, rooms: list[str]) -> None:
+    """The keeper keeps no files, so the phone takes as many spare copies as it can."""
+    deadline = time.monotonic() + PATIENCE_S
+    files = ada.ask("blob.usage")["files"]
+    taken = min(files, MAX_SPARES)
+    while phone.ask("blob.usage")["spare_bytes"] < taken * FILE_BYTES:
+        require(time.monotonic() < deadline, f"the phone to take {taken} files")
+        ada.rest()
+        # A file that has met a busy phone would wait for minutes, unless the host waits for it.
+        in_all(ada, rooms, "topic.sync", sent=True, timeout_ms=1_000)
+    ada.rest()
+    unsent = sum(len(one.get("unsent_files", ())) for one in in_all(ada, rooms, "topic.sync"))
+    require(unsent == files - taken, f"a receipt for each of these files, but {unsent} are unsent")
 
 
 def _meet(ada: Sidecar, endpoint_ids: set[str]) -> None:
